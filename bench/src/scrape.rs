@@ -183,10 +183,10 @@ mod tests {
                 stream.write_all(answer.as_bytes()).await.unwrap();
             }
         });
-        let ask = async || scrape(System::Sheaf, &Credentials::Loopback, &address).await;
-        assert_eq!(ask().await.unwrap(), Sample::from([("log_entries", 30.0)]));
-        assert_eq!(ask().await.unwrap(), Sample::new());
+        let call = async || scrape(System::Sheaf, &Credentials::Loopback, &address).await;
+        assert_eq!(call().await.unwrap(), Sample::from([("log_entries", 30.0)]));
+        assert_eq!(call().await.unwrap(), Sample::new());
         server.await.unwrap();
-        ask().await.unwrap_err();
+        call().await.unwrap_err();
     }
 }

@@ -218,7 +218,7 @@ mod tests {
     use crate::{
         kvrpcpb::{Context, RawBatchGetRequest, RawGetRequest, RawPutRequest, RawPutResponse},
         tikvpb::{
-            BatchCommandsRequest, batch_commands_request::request::Cmd as Ask,
+            BatchCommandsRequest, batch_commands_request::request::Cmd as RequestCmd,
             batch_commands_response::response::Cmd as Reply,
         },
     };
@@ -227,15 +227,15 @@ mod tests {
         Some(Context { region_id, term: 3, ..Context::default() })
     }
 
-    fn put(region_id: u64) -> Ask {
-        Ask::RawPut(RawPutRequest {
+    fn put(region_id: u64) -> RequestCmd {
+        RequestCmd::RawPut(RawPutRequest {
             context: context(region_id),
             key: "k".into(),
             ..RawPutRequest::default()
         })
     }
 
-    fn received(commands: Vec<Ask>) -> Requests {
+    fn received(commands: Vec<RequestCmd>) -> Requests {
         let message = BatchCommandsRequest {
             request_ids: (0..commands.len() as u64).collect(),
             requests: commands.into_iter().map(|command| Request { cmd: Some(command) }).collect(),
@@ -250,8 +250,8 @@ mod tests {
 
     #[test]
     fn only_requests_of_the_same_method_and_region_are_extracted() {
-        let get = Ask::RawGet(RawGetRequest { context: context(7), ..RawGetRequest::default() });
-        let blank = Ask::RawPut(RawPutRequest::default());
+        let get = RequestCmd::RawGet(RawGetRequest { context: context(7), ..RawGetRequest::default() });
+        let blank = RequestCmd::RawPut(RawPutRequest::default());
         let mut batch = received(vec![put(7), get.clone(), put(8), put(7), blank.clone()]);
         let head = batch.first_head().unwrap();
         assert_eq!((head.region_id, head.blank_request().cmd), (RegionId(7), Some(blank.clone())));
@@ -287,8 +287,10 @@ mod tests {
 
     #[test]
     fn the_keys_of_all_requests_count_together() {
-        let get =
-            Ask::RawBatchGet(RawBatchGetRequest { keys: vec![Bytes::new(); 10_000], ..Default::default() });
+        let get = RequestCmd::RawBatchGet(RawBatchGetRequest {
+            keys: vec![Bytes::new(); 10_000],
+            ..Default::default()
+        });
         assert_eq!(received(vec![get.clone(); 10]).check_size(), Ok(()));
         assert_eq!(received(vec![get; 100]).check_size(), Err(Excessive));
     }

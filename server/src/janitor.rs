@@ -66,7 +66,7 @@ impl OwnStore for Process {
     }
 
     async fn move_safe_points(&self, txn: Timestamp, gc: Timestamp) -> Result<SafePoints, Failure> {
-        Ok(self.running.ask(MoveSafePoints { txn, gc, ..MoveSafePoints::default() }).await?)
+        Ok(self.running.call(MoveSafePoints { txn, gc, ..MoveSafePoints::default() }).await?)
     }
 
     fn on_oldest_lock(&self, oldest: Option<(Timestamp, Duration)>) {

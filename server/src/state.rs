@@ -10,7 +10,7 @@ use client::Client;
 use engine::StoreIdent;
 use net::Certificate;
 use parking_lot::Mutex;
-use placement::{Ask, Bootstrapping};
+use placement::{Bootstrapping, PlacementRequest};
 use proto::raft::{Hello, StoreAddress};
 use store::{Ledger, Store};
 use telemetry::{Exporter, Journal};
@@ -420,7 +420,7 @@ impl Running {
     }
 
     /// Sends a request to placement and waits for the answer.
-    pub(crate) async fn ask<C: Ask>(&self, request: C) -> placement::Result<C::Answer>
+    pub(crate) async fn call<C: PlacementRequest>(&self, request: C) -> placement::Result<C::Answer>
     where
         C::Answer: Send,
     {
@@ -429,7 +429,7 @@ impl Running {
             // The caller may have gone away.
             drop(sender.send(result));
         });
-        self.placement.ask(request, responder);
+        self.placement.call(request, responder);
         receiver.await.unwrap_or_else(|_| {
             Err(placement::Error::Unavailable { reason: "the store is stopping".to_owned() })
         })

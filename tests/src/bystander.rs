@@ -44,7 +44,7 @@ impl Bystander {
                 let client = Client::connect(&addresses).await?;
                 client.put("other", "0").await?;
                 ready.send(()).ok().context("the test has ended")?;
-                ask_until_stopped(client, stop).await
+                request_until_stopped(client, stop).await
             })
         });
         begun.await.context("the bystander could not begin")?;
@@ -58,12 +58,12 @@ impl Bystander {
     }
 }
 
-async fn ask_until_stopped(client: Client, mut stop: oneshot::Receiver<()>) -> Result<Waits> {
+async fn request_until_stopped(client: Client, mut stop: oneshot::Receiver<()>) -> Result<Waits> {
     let (mut requests, mut ticks) = (JoinSet::new(), interval(REQUEST_INTERVAL));
     loop {
         tokio::select! {
             biased;
-            due = ticks.tick() => requests.spawn(ask(client.clone(), requests.len(), due.into_std())),
+            due = ticks.tick() => requests.spawn(time_request(client.clone(), requests.len(), due.into_std())),
             _ = &mut stop => break,
         };
     }
@@ -72,7 +72,7 @@ async fn ask_until_stopped(client: Client, mut stop: oneshot::Receiver<()>) -> R
 }
 
 /// Makes one request with its retries, and returns the time since it was due.
-async fn ask(client: Client, number: usize, due: Instant) -> Result<Duration> {
+async fn time_request(client: Client, number: usize, due: Instant) -> Result<Duration> {
     if number.is_multiple_of(2) {
         client.put("other", number.to_string()).await?;
     } else {

@@ -36,7 +36,7 @@ impl Cluster {
     /// Sends a request to the stores that answer, one after the other, until one carries it out or refuses it for good.
     pub async fn operate<T>(
         &self,
-        ask: impl AsyncFn(AdminClient<Channel>) -> Result<Response<T>, Status>,
+        call: impl AsyncFn(AdminClient<Channel>) -> Result<Response<T>, Status>,
     ) -> Result<T> {
         let mut last = Error::msg("no store runs");
         for at in self.answering() {
@@ -47,7 +47,7 @@ impl Cluster {
                     continue;
                 }
             };
-            match timeout(ANSWER_TIMEOUT, ask(AdminClient::new(channel))).await {
+            match timeout(ANSWER_TIMEOUT, call(AdminClient::new(channel))).await {
                 Ok(Ok(response)) => return Ok(response.into_inner()),
                 Ok(Err(status)) if !may_pass(status.code()) => return Err(status.into()),
                 Ok(Err(status)) => last = status.into(),
@@ -224,7 +224,7 @@ impl Cluster {
     /// Returns the running operations, and the last ones that have ended.
     pub async fn operations(&self) -> Result<Vec<OperationRow>> {
         let request = ListOperationsRequest { has_ended: true, ..ListOperationsRequest::default() };
-        let ask = async |mut admin: AdminClient<Channel>| {
+        let call = async |mut admin: AdminClient<Channel>| {
             let answer = admin.list_operations(request).await?;
             if answer.get_ref().is_from_memory {
                 Err(Status::unavailable("placement is silent"))
@@ -232,7 +232,7 @@ impl Cluster {
                 Ok(answer)
             }
         };
-        Ok(self.operate(ask).await?.operations)
+        Ok(self.operate(call).await?.operations)
     }
 
     /// Waits until an operation has ended, and returns it.

@@ -78,7 +78,7 @@ impl Fields {
     }
 
     /// Asks the first store all questions, until the fields of a list have shown.
-    async fn ask(&mut self, cluster: &Cluster, more: &[&str], list: &str) -> Result<()> {
+    async fn check_commands(&mut self, cluster: &Cluster, more: &[&str], list: &str) -> Result<()> {
         let flags =
             format!("--addr {} --certs {}", cluster.addresses()[0], cluster.certs("operator").display());
         let bundle = cluster.folder().join("bundle.json");
@@ -136,20 +136,22 @@ async fn json_keeps_its_fields_and_their_types() -> Result<()> {
         fields.run(line).await?;
     }
     let show = format!("op show {}", cluster.operations().await?.last().context("an operation")?.id);
-    fields.ask(&cluster, &["key get lasting", "key scan", "key count", &show], "json-healthy").await?;
+    fields
+        .check_commands(&cluster, &["key get lasting", "key scan", "key count", &show], "json-healthy")
+        .await?;
     load.finish().await?;
 
     let lost_id = cluster.store_id(2).await?;
     cluster.transfer_leader(1, 0).await?;
     cluster.sheaf(&format!("store drain {lost_id} --yes --detach"), 0).await?;
     cluster.kill(2)?;
-    fields.ask(&cluster, &[&format!("store show {lost_id}")], "json-degraded").await?;
+    fields.check_commands(&cluster, &[&format!("store show {lost_id}")], "json-degraded").await?;
 
     cluster.kill(1)?;
     let plan = format!("recover plan --out {folder}/plan.json");
     eventually("a plan", TIMEOUT, async || cluster.sheaf(&plan, 0).await.map(drop)).await?;
     fields.run(&format!("recover show {folder}/plan.json")).await?;
-    fields.ask(&cluster, &[], "json-lost").await
+    fields.check_commands(&cluster, &[], "json-lost").await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

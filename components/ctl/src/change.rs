@@ -29,7 +29,7 @@ impl Changing {
     pub(crate) async fn rehearse(&self, context: &Context, action: &str, change: Change) -> Result<()> {
         if self.dry_run {
             let request = Rehearse { change: Some(change) };
-            context.ask(action, async |mut admin| admin.rehearse(request.clone()).await).await?;
+            context.request(action, async |mut admin| admin.rehearse(request.clone()).await).await?;
         }
         Ok(())
     }

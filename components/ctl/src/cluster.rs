@@ -103,7 +103,7 @@ impl Context {
 
     pub(crate) async fn status_for(&self, request: ClusterStatusRequest) -> Result<ClusterStatusResponse> {
         let question = async |mut admin: Admin| admin.cluster_status(request.clone()).await;
-        self.ask("ask for the cluster's status", question).await.map(escape_status)
+        self.request("ask for the cluster's status", question).await.map(escape_status)
     }
 
     /// Returns a store that is not removed.
@@ -138,7 +138,7 @@ impl Context {
         let request = DrainRequest { store_id, is_undone: !is_resigned };
         let action = if is_resigned { "drain the leaders" } else { "let the store lead again" };
         let there = self.at(&self.address_of(store_id).await?)?;
-        Ok(there.ask(action, async |mut admin| admin.resign(request).await).await?.operation_id)
+        Ok(there.request(action, async |mut admin| admin.resign(request).await).await?.operation_id)
     }
 
     /// Returns the settings of the cluster, and the status that has their age.
@@ -184,7 +184,7 @@ impl Context {
             let range = proto::vocabulary::KeyRange { start_key, end_key: range.end_key.clone() };
             let request = ListRegionsRequest { range: Some(range), ..filter.clone() };
             let question = async |mut admin: Admin| admin.list_regions(request.clone()).await;
-            let page = self.ask("ask for the regions", question).await?;
+            let page = self.request("ask for the regions", question).await?;
             next_key = page.next_key.clone();
             regions.extend(regions_in(page));
         }
@@ -207,7 +207,8 @@ impl Context {
             ..ListRegionsRequest::default()
         };
         let action = format!("ask for region {region_id}");
-        let answer = self.ask(&action, async |mut admin| admin.list_regions(request.clone()).await).await?;
+        let answer =
+            self.request(&action, async |mut admin| admin.list_regions(request.clone()).await).await?;
         regions_in(answer).next().ok_or_else(|| {
             Failure::new(Code::NotFound, format!("there is no region {region_id}"))
                 .hint("`sheaf region list` shows them")
@@ -217,7 +218,8 @@ impl Context {
     /// Returns a new id for a change: under it the change happens once, however often it is asked for.
     pub(crate) async fn change_id(&self) -> Result<u64> {
         let request = proto::placement::AllocateIds { count: 1 };
-        let answer = self.ask("name the change", async |mut admin| admin.allocate_ids(request).await).await?;
+        let answer =
+            self.request("name the change", async |mut admin| admin.allocate_ids(request).await).await?;
         Ok(answer.first_id)
     }
 }

@@ -184,7 +184,7 @@ impl Context {
         Options { credentials: self.credentials.clone(), ..Options::default() }
     }
 
-    /// Asks like [`Context::ask`] for a store's own stats.
+    /// Asks like [`Context::request`] for a store's own stats.
     pub(crate) async fn stats(&self, action: &str, request: VitalsRequest) -> Result<Vitals> {
         self.call(ANSWER_TIMEOUT, action, async |channel| {
             InspectClient::new(channel).max_decoding_message_size(usize::MAX).get_vitals(request).await
@@ -192,7 +192,7 @@ impl Context {
         .await
     }
 
-    /// Asks like [`Context::ask`] for a list that the store gathers from all.
+    /// Asks like [`Context::request`] for a list that the store gathers from all.
     pub(crate) async fn gather<T>(
         &self,
         action: &str,
@@ -206,16 +206,16 @@ impl Context {
 
     /// Asks the stores in turn until one answers. `action` is the purpose in the imperative, for errors. Every question may be
     /// repeated, so a store may carry it out twice if its first answer is lost.
-    pub(crate) async fn ask<T>(
+    pub(crate) async fn request<T>(
         &self,
         action: &str,
         question: impl AsyncFn(Admin) -> std::result::Result<Response<T>, Status>,
     ) -> Result<T> {
-        self.ask_within(ANSWER_TIMEOUT, action, question).await
+        self.request_within(ANSWER_TIMEOUT, action, question).await
     }
 
-    /// Asks like [`Context::ask`], and gives each store this time from its last progress.
-    pub(crate) async fn ask_within<T>(
+    /// Asks like [`Context::request`], and gives each store this time from its last progress.
+    pub(crate) async fn request_within<T>(
         &self,
         answer_timeout: Duration,
         action: &str,
@@ -227,7 +227,7 @@ impl Context {
         .await
     }
 
-    /// Asks like [`Context::ask_within`], but any service.
+    /// Asks like [`Context::request_within`], but any service.
     pub(crate) async fn call<T>(
         &self,
         answer_timeout: Duration,

@@ -40,7 +40,7 @@ pub(crate) async fn run(Verb::Bundle { out, since, changing }: Verb) -> Result<C
         restore.range = Some(KeyRange::new("?", "?").into());
     }
     status.stores.iter_mut().for_each(|store| store.hot_spot.clear());
-    let mut log = events::ask(&context, since, true).await?.events;
+    let mut log = events::fetch(&context, since, true).await?.events;
     log.iter_mut().for_each(|line| line.fields.retain(|name, _| !QUOTING_FIELDS.contains(&name.as_str())));
     let mut regions =
         show::lines(&context.known_regions(&status, KeyRange::ALL, None).await?, &status, KeyFormat::Hex);

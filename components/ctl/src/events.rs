@@ -67,7 +67,7 @@ async fn answer(context: &Context, args: &Args) -> Result<Answer> {
                 .gather("read the audit trail", async |mut store| store.list_audit(request(args.since)).await)
                 .await?
         }
-        false => ask(context, args.since, false).await?,
+        false => fetch(context, args.since, false).await?,
     };
     let mut lines = if args.audit { events.into_iter().map(Line::new).collect() } else { story(events) };
     lines.retain(|line| line.names("store", args.store) && line.names("region", args.region));
@@ -92,13 +92,17 @@ async fn answer(context: &Context, args: &Args) -> Result<Answer> {
 impl Context {
     /// Returns the events since a moment, as `sheaf events` shows them.
     pub async fn events_since(&self, moment: Moment) -> Result<Vec<(Moment, String)>> {
-        let mut events = ask(self, moment.age() + Duration::from_secs(1), false).await?.events;
+        let mut events = fetch(self, moment.age() + Duration::from_secs(1), false).await?.events;
         events.retain(|event| event.at_millis >= moment.0);
         Ok(folded(&story(events)).into_iter().map(|line| (line.at, line.text)).collect())
     }
 }
 
-pub(crate) async fn ask(context: &Context, since: Duration, has_details: bool) -> Result<ListEventsResponse> {
+pub(crate) async fn fetch(
+    context: &Context,
+    since: Duration,
+    has_details: bool,
+) -> Result<ListEventsResponse> {
     let request = ListEventsRequest { has_details, ..request(since) };
     context.gather("ask for the events", async |mut store| store.list_events(request).await).await
 }

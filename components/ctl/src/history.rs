@@ -84,10 +84,10 @@ pub(crate) struct Requests {
 }
 
 pub(crate) async fn run(args: Args) -> Result<Code> {
-    let ask = async |context: &Context| {
-        Ok(History::ask(context, args.since, Vec::new(), args.store).await?.answer())
+    let call = async |context: &Context| {
+        Ok(History::fetch(context, args.since, Vec::new(), args.store).await?.answer())
     };
-    args.reading.show(ask).await
+    args.reading.show(call).await
 }
 
 impl Since {
@@ -117,7 +117,7 @@ impl Kind {
 
 impl History {
     /// Asks for the history of one store or of all, with the load of the ranges that begin at these keys.
-    pub(crate) async fn ask(
+    pub(crate) async fn fetch(
         context: &Context,
         Since { span }: Since,
         start_keys: Vec<Bytes>,

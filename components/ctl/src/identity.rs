@@ -41,8 +41,8 @@ impl MeantCluster {
 
     /// Asks all stores for their cluster, and refuses a mixed list.
     pub(crate) async fn compare(&self, stores: &[Connection]) -> Result<()> {
-        let ask = async |at: usize| Some((at, ask_for_id(&stores[at].channel).await?));
-        let mut asking: FuturesUnordered<_> = (0..stores.len()).map(ask).collect();
+        let call = async |at: usize| Some((at, ask_for_id(&stores[at].channel).await?));
+        let mut asking: FuturesUnordered<_> = (0..stores.len()).map(call).collect();
         let (mut deadline, mut answers) = (Instant::now() + FIRST_WAIT, Vec::new());
         while let Ok(Some(answer)) = timeout_at(deadline, asking.next()).await {
             if answer.is_some() {

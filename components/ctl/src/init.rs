@@ -51,13 +51,13 @@ impl Keys {
 pub(crate) async fn run(args: Args) -> Result<Code> {
     let context = args.endpoints.context()?;
     if let Some(id) = args.endpoints.expect_cluster
-        && !ask(&context, args.keys, true).await?.was_initialized
+        && !request_init(&context, args.keys, true).await?.was_initialized
     {
         let failure = Failure::new(Code::Refused, format!("these stores belong to no cluster, not to {id}"));
         return Err(failure.hint("correct --addr, or leave out --expect-cluster to initialise a new one"));
     }
     if args.dry_run {
-        print_dry_run(&consequences(&ask(&context, args.keys, true).await?, args.keys));
+        print_dry_run(&consequences(&request_init(&context, args.keys, true).await?, args.keys));
         return Ok(Code::Done);
     }
     let (cluster_id, was_initialized) = init(&context, args.keys).await?;
@@ -117,18 +117,18 @@ fn possible_copies(status: &ClusterStatusResponse, up: usize) -> usize {
 
 /// Makes the stores a cluster. Returns its id, and true if it was one before.
 pub async fn init(context: &Context, keys: Keys) -> Result<(u64, bool)> {
-    let answer = ask(context, keys, false).await?;
+    let answer = request_init(context, keys, false).await?;
     Ok((answer.cluster_id, answer.was_initialized))
 }
 
-async fn ask(context: &Context, keys: Keys, is_dry_run: bool) -> Result<InitResponse> {
+async fn request_init(context: &Context, keys: Keys, is_dry_run: bool) -> Result<InitResponse> {
     let mode = match keys {
         Keys::Raw => KeysMode::Raw,
         Keys::Txn => KeysMode::Txn,
         Keys::Keyspaces => KeysMode::Keyspaces,
     };
     let request = InitRequest { keys: mode.into(), is_dry_run };
-    context.ask("initialize the cluster", async |mut admin| admin.init(request).await).await
+    context.request("initialize the cluster", async |mut admin| admin.init(request).await).await
 }
 
 fn consequences(answer: &InitResponse, keys: Keys) -> String {

@@ -85,7 +85,7 @@ async fn create(changing: &Changing, name: String, id: Option<u32>) -> Result<Co
     if known.is_some() {
         print_line(&format!("keyspace {name} exists already, with the number {id}"));
     } else if changing.is_agreed(&format!("keyspace {name} gets the number {id}, for good"))? {
-        context.ask(action, async |mut admin| admin.change_settings(request.clone()).await).await?;
+        context.request(action, async |mut admin| admin.change_settings(request.clone()).await).await?;
         print_line(&format!("keyspace {name} has the number {id}"));
     }
     Ok(Code::Done)

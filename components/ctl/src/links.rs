@@ -167,7 +167,7 @@ impl Context {
             let range = Some(proto::vocabulary::KeyRange { start_key, ..Default::default() });
             let request = ListRegionsRequest { range, has_only_own: true, ..ListRegionsRequest::default() };
             let question = async |mut admin: Admin| admin.list_regions(request.clone()).await;
-            let page = self.ask("ask for the store's regions", question).await?;
+            let page = self.request("ask for the store's regions", question).await?;
             leaders.extend(page.regions.iter().filter_map(own_leader));
             next_key = page.next_key;
         }

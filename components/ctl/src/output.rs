@@ -71,9 +71,9 @@ pub(crate) struct Answer {
 
 impl Reading {
     /// Asks the cluster, and prints the answer.
-    pub(crate) async fn show(&self, ask: impl AsyncFn(&Context) -> Result<Answer>) -> Result<Code> {
+    pub(crate) async fn show(&self, call: impl AsyncFn(&Context) -> Result<Answer>) -> Result<Code> {
         let context = self.endpoints.context()?;
-        self.output.show(async || ask(&context).await).await
+        self.output.show(async || call(&context).await).await
     }
 }
 
@@ -90,7 +90,7 @@ impl Output {
         crate::block_on(self.show(async || Ok(Answer::new(schema, data, text))))
     }
 
-    pub(crate) async fn show(&self, ask: impl AsyncFn() -> Result<Answer>) -> Result<Code> {
+    pub(crate) async fn show(&self, call: impl AsyncFn() -> Result<Answer>) -> Result<Code> {
         if self.is_json() && self.shape.has_choice() {
             let failure = Failure::new(Code::Usage, "--columns and --sort shape tables, not JSON");
             return Err(failure.hint("leave them out, or take the bare rows with --no-header"));
@@ -98,7 +98,7 @@ impl Output {
         let showing = async {
             let mut shown = String::new();
             loop {
-                match ask().await {
+                match call().await {
                     Ok(mut answer) => {
                         let gaps = std::mem::take(&mut answer.gaps);
                         let (code, text) = (answer.code, self.text_of(answer)?);

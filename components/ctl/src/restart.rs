@@ -59,7 +59,7 @@ pub(crate) async fn run(store_id: u64, args: Args) -> Result<Code> {
     if args.wait {
         let context = args.reading.endpoints.context()?;
         let look = async || {
-            let copies = Copies::ask(&context).await?;
+            let copies = Copies::fetch(&context).await?;
             copies.check_store(store_id)?;
             Ok(copies.obstacle(store_id).map_or(Progress::Ended(copies), Progress::Running))
         };
@@ -71,11 +71,11 @@ pub(crate) async fn run(store_id: u64, args: Args) -> Result<Code> {
             }
         };
     }
-    args.reading.show(async |context| Copies::ask(context).await?.answer(store_id)).await
+    args.reading.show(async |context| Copies::fetch(context).await?.answer(store_id)).await
 }
 
 impl Copies {
-    pub(crate) async fn ask(context: &Context) -> Result<Copies> {
+    pub(crate) async fn fetch(context: &Context) -> Result<Copies> {
         let vitals = VitalsRequest {
             region_id: RegionId::PLACEMENT.0,
             has_commit_indexes: true,

@@ -112,7 +112,7 @@ async fn grant(changing: &Changing, name: &str, rights: Rights) -> Result<Code> 
     if changing.is_agreed(&format!(
         "the role of {name} becomes {role}. Its connections with another role are closed"
     ))? {
-        context.ask(action, async |mut admin| admin.change_settings(request.clone()).await).await?;
+        context.request(action, async |mut admin| admin.change_settings(request.clone()).await).await?;
         print_line(&format!("the role of {name} is {role}"));
     }
     Ok(Code::Done)

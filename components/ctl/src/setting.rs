@@ -170,7 +170,7 @@ async fn change(changing: &Changing, name: Name, value: &str, expected: Option<S
     let action = format!("change the setting {}", name.text());
     changing.rehearse(&context, &action, Change::ChangeSettings(request.clone())).await?;
     if changing.is_agreed(&format!("{}: {old} becomes {value}{}", name.text(), warning(&request, &status)))? {
-        context.ask(&action, async |mut admin| admin.change_settings(request.clone()).await).await?;
+        context.request(&action, async |mut admin| admin.change_settings(request.clone()).await).await?;
         print_line(&format!("{} is {value}", name.text()));
     }
     Ok(Code::Done)

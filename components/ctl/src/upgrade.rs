@@ -80,8 +80,8 @@ pub(crate) async fn run(verb: Verb) -> Result<Code> {
 }
 
 pub(crate) async fn status(context: &Context) -> Result<Answer> {
-    let copies = Copies::ask(context).await?;
-    let versions = Versions::ask(context, &copies.status).await;
+    let copies = Copies::fetch(context).await?;
+    let versions = Versions::fetch(context, &copies.status).await;
     let row = |store: &StoreVersions| {
         let (min, max) = (store.cluster_version_min, store.cluster_version_max);
         [
@@ -124,7 +124,7 @@ pub(crate) async fn status(context: &Context) -> Result<Answer> {
 
 async fn finalize(changing: &Changing, waiting: &WaitFlags) -> Result<Code> {
     let context = changing.endpoints.context()?;
-    let look = async || Ok::<_, Failure>(Versions::ask(&context, &context.settings().await?.1).await);
+    let look = async || Ok::<_, Failure>(Versions::fetch(&context, &context.settings().await?.1).await);
     let versions = look().await?;
     let version = versions.newest;
     if let Some((obstacle, remedy)) = versions.obstacle().filter(|_| versions.target < version) {
@@ -142,7 +142,7 @@ async fn finalize(changing: &Changing, waiting: &WaitFlags) -> Result<Code> {
     let request = FinalizeUpgrade { version, author: String::new() };
     let begin = async || {
         let question = async |mut admin: Admin| admin.finalize_upgrade(request.clone()).await;
-        context.ask("finalize the upgrade", question).await.map(drop)
+        context.request("finalize the upgrade", question).await.map(drop)
     };
     if versions.target < version {
         begin().await?;
@@ -171,9 +171,9 @@ async fn finalize(changing: &Changing, waiting: &WaitFlags) -> Result<Code> {
 }
 
 impl Versions {
-    async fn ask(context: &Context, status: &ClusterStatusResponse) -> Versions {
+    async fn fetch(context: &Context, status: &ClusterStatusResponse) -> Versions {
         let rows = status.stores.iter().filter_map(|view| view.store.as_ref());
-        let stores = join_all(rows.map(|row| StoreVersions::ask(context, row))).await;
+        let stores = join_all(rows.map(|row| StoreVersions::fetch(context, row))).await;
         let settings = status.settings.clone().unwrap_or_default();
         // The store that has answered for the cluster may not have heard the news yet.
         let used = stores.iter().filter_map(|store| store.cluster_version);
@@ -261,7 +261,7 @@ impl Versions {
 }
 
 impl StoreVersions {
-    async fn ask(context: &Context, row: &StoreRow) -> StoreVersions {
+    async fn fetch(context: &Context, row: &StoreRow) -> StoreVersions {
         let asked =
             async { context.at(&row.address)?.stats("ask for the versions", VitalsRequest::default()).await };
         let vitals = timeout(SETTLE_MAX, asked).await.ok().and_then(Result::ok);

@@ -7,7 +7,7 @@
 //!
 //! ```text
 //!   server (PD service, admin)     store (leader reports)        other stores
-//!        │ Client::ask                  │ PlacementClient             │ PlacementMessage
+//!        │ Client::request              │ PlacementClient             │ PlacementMessage
 //!  ┌─────▼──────────────────────────────▼─────────────────────────────▼────┐
 //!  │ PlacementWorker: one actor a store                                     │
 //!  │  agent  (every store): passes calls on to the placement leader, remembers routes,  │
@@ -21,12 +21,12 @@
 //! out what it asks for. Nothing here reads a clock, starts a thread or draws chance that is not seeded.
 //!
 //! How a process uses it: make the mailbox, `Store::open` with [`Client`] as its `PlacementClient` port, make the
-//! [`PlacementWorker`] with the store, run it as an actor behind that mailbox, and ask through [`Client::ask`].
+//! [`PlacementWorker`] with the store, run it as an actor behind that mailbox, and send requests through [`Client::request`].
 //!
 //! A process without a store id has neither store nor placement: it sends its record to any store of the cluster, which
 //! runs [`RegisterStore`] for it. [`Bootstrapping`] decides which process bootstraps a cluster.
 //!
-//! Start reading with `core/ask.rs`, then `core/leader/mod.rs`.
+//! Start reading with `core/request.rs`, then `core/leader/mod.rs`.
 
 pub mod core;
 mod worker;
@@ -40,19 +40,22 @@ pub use crate::core::{
         ChangeRequest, ClusterStatus, Error, OperationKind, OperationState, OperationStatus, RegionChange,
         Responder, Result, ScatterRequest, SplitAt, SplitRequest, Timestamp,
     },
-    ask::{
-        AllocateIds, AllocateTimestamps, Answer, Ask, Call, CancelOperation, ChangeSettings, FinalizeUpgrade,
-        FindRegion, GetAllStores, GetCluster, GetRestores, GetStore, LeaderAnswer, LeaderCall,
-        ListOperations, LocalAnswer, LocalCall, MoveSafePoints, PinRegions, RegisterStore, Registered,
-        Rehearse, RelayedChange, ReportWait, RetireLostStore, ScanRegions, Scattered, SetStoreState,
-        SplitRegions, Verdict, Verification, VerifyRegion,
-    },
     bootstrapping::Bootstrapping,
     division::Division,
     limits,
     need::{has_live_majority, live_copy_count},
+    request::{
+        AllocateIds, AllocateTimestamps, Answer, Call, CancelOperation, ChangeSettings, FinalizeUpgrade,
+        FindRegion, GetAllStores, GetCluster, GetRestores, GetStore, LeaderAnswer, LeaderCall,
+        ListOperations, LocalAnswer, LocalCall, MoveSafePoints, PinRegions, PlacementRequest, RegisterStore,
+        Registered, Rehearse, RelayedChange, ReportWait, RetireLostStore, ScanRegions, Scattered,
+        SetStoreState, SplitRegions, Verdict, Verification, VerifyRegion,
+    },
     scattering::Scattering,
 };
 
 #[deprecated = "use `Bootstrapping`"]
 pub type Founding = Bootstrapping;
+
+/// A deprecated name of [`PlacementRequest`].
+pub use PlacementRequest as Ask;

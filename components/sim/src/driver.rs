@@ -110,7 +110,7 @@ impl Driver {
         }
         while let Some((question, waiter)) = self.lookups.pop(is_gone) {
             let Question::Region { position, .. } = question else {
-                self.ask(
+                self.call(
                     world,
                     rng,
                     AllocateTimestamps { count: SESSION_COUNT }.into(),
@@ -119,7 +119,7 @@ impl Driver {
                 continue;
             };
             let (key, end) = keys_of(position);
-            self.ask(world, rng, FindRegion::ByKey(key).into(), OpenCall::LookUp(waiter, end));
+            self.call(world, rng, FindRegion::ByKey(key).into(), OpenCall::LookUp(waiter, end));
         }
         self.events.pop_front()
     }
@@ -157,7 +157,7 @@ impl Driver {
                 self.queues.entry(store_id).and_modify(|queue| queue.on_answer(now, number, result));
             }
             Some(OpenCall::LookUp(waiter, Some(end))) if begins_at(&body, &end) => {
-                self.ask(world, rng, FindRegion::BeforeKey(end).into(), OpenCall::LookUp(waiter, None))
+                self.call(world, rng, FindRegion::BeforeKey(end).into(), OpenCall::LookUp(waiter, None))
             }
             Some(OpenCall::LookUp(waiter, _)) => {
                 let result = learn(&mut self.cache, body);
@@ -180,7 +180,7 @@ impl Driver {
         );
     }
 
-    fn ask(&mut self, world: &mut World, rng: &mut Rng, question: placement::Call, open: OpenCall) {
+    fn call(&mut self, world: &mut World, rng: &mut Rng, question: placement::Call, open: OpenCall) {
         let host = HostId(rng.place(world.hosts().count()));
         let call = world.call(Site::Client(self.number), host, CallBody::Placement(question));
         self.open_calls.insert(call, open);

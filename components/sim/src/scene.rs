@@ -33,7 +33,7 @@ pub struct Scene {
     pub care: Care,
     /// The number of steps of the world so far.
     pub step_count: u64,
-    /// The last call of [`Scene::ask`].
+    /// The last call of [`Scene::call`].
     asked: Option<CallId>,
     answer: Option<AnswerBody>,
     /// True if a store has answered a backup since the last look at the copies.
@@ -63,7 +63,7 @@ impl Scene {
     }
 
     /// Sends a call beside those of the participants, and runs until its answer. Returns `None` if it times out.
-    pub fn ask(
+    pub fn call(
         &mut self,
         host: HostId,
         body: CallBody,
@@ -73,6 +73,16 @@ impl Scene {
         self.asked = Some(self.world.call(Site::Operator, host, body));
         self.advance(self.world.now() + timeout, |scene| scene.answer.is_some())?;
         Ok(self.answer.take())
+    }
+
+    #[deprecated = "use `call`"]
+    pub fn ask(
+        &mut self,
+        host: HostId,
+        body: CallBody,
+        timeout: Duration,
+    ) -> Result<Option<AnswerBody>, Violation> {
+        self.call(host, body, timeout)
     }
 
     /// Runs until a condition holds, and then returns `true`, or until a moment. Fails if an invariant is broken.

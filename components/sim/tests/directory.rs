@@ -35,7 +35,7 @@ const VISIBLE_P99: Duration = Duration::from_millis(100);
 /// The time after which a new placement leader knows everything.
 const SETTLED_AFTER: Duration = Duration::from_millis(500);
 
-const ASKER: Site = Site::Client(0);
+const CALLER: Site = Site::Client(0);
 
 /// The numbers of the reminders.
 mod reminder {
@@ -77,7 +77,7 @@ struct OneSplit {
     is_unheard: bool,
 }
 
-struct Asker {
+struct Caller {
     world: World,
     operator: Operator,
     rng: Rng,
@@ -104,11 +104,11 @@ fn end_key(number: u64) -> Bytes {
 
 #[test]
 fn a_thousand_splits_leave_no_hole_and_are_soon_visible() {
-    let mut asker = Asker::new(7);
-    asker.bootstrap();
-    asker.run();
+    let mut caller = Caller::new(7);
+    caller.bootstrap();
+    caller.run();
     let took = |is_unheard: bool| {
-        let of_kind = asker.splits.iter().filter(move |split| split.is_unheard == is_unheard);
+        let of_kind = caller.splits.iter().filter(move |split| split.is_unheard == is_unheard);
         let mut took: Vec<_> = of_kind
             .map(|split| {
                 let applied = split.applied_at.expect("every split was applied");
@@ -119,35 +119,35 @@ fn a_thousand_splits_leave_no_hole_and_are_soon_visible() {
         took
     };
     let (heard, unheard) = (took(false), took(true));
-    assert!(heard.len() > SPLIT_COUNT / 4, "{} of {}", heard.len(), asker.world.now());
+    assert!(heard.len() > SPLIT_COUNT / 4, "{} of {}", heard.len(), caller.world.now());
     let p99 = heard[heard.len() * 99 / 100];
     println!(
         "{} splits in {} s, {} leaders killed, {} answers, {} regions in them unled; visible after {:?} (median), {p99:?} (p99), {:?} (longest); \
          {} without a placement leader: {:?} (longest)",
-        asker.splits.len(),
-        asker.world.now(),
-        asker.killed_leaders,
-        asker.answers,
-        asker.unled_count,
+        caller.splits.len(),
+        caller.world.now(),
+        caller.killed_leaders,
+        caller.answers,
+        caller.unled_count,
         heard[heard.len() / 2],
         heard[heard.len() - 1],
         unheard.len(),
         unheard.last()
     );
-    assert_eq!(asker.splits.len(), SPLIT_COUNT);
-    assert_eq!(asker.errors, Vec::<String>::new());
-    assert!(asker.answers > 10_000, "{}", asker.answers);
-    assert!(asker.unled_count > 100, "{}", asker.unled_count);
+    assert_eq!(caller.splits.len(), SPLIT_COUNT);
+    assert_eq!(caller.errors, Vec::<String>::new());
+    assert!(caller.answers > 10_000, "{}", caller.answers);
+    assert!(caller.unled_count > 100, "{}", caller.unled_count);
     assert!(p99 <= VISIBLE_P99, "{p99:?}");
     assert!(unheard.last().is_none_or(|longest| *longest < Duration::from_secs(4)), "{unheard:?}");
 }
 
-impl Asker {
-    fn new(seed: u64) -> Asker {
+impl Caller {
+    fn new(seed: u64) -> Caller {
         let config = store::Config { reserve_bytes: 1, ..store::Config::default() };
         let mut world = World::new(seed, 4, config, Trace::new(false));
         world.network().set_rates(Rates::GOOD);
-        Asker {
+        Caller {
             world,
             operator: Operator::new(seed, 1, 1),
             rng: Rng::new(seed, "asker"),
@@ -166,22 +166,22 @@ impl Asker {
     /// Starts four stores with three voters of each group, and gets all ids.
     fn bootstrap(&mut self) {
         self.operator.begin(&mut self.world);
-        self.advance(Duration::from_secs(20), |asker| {
+        self.advance(Duration::from_secs(20), |caller| {
             let has_three = |region_id| {
-                let leader = asker.world.leader_of(region_id).and_then(|(_, status)| status.region);
+                let leader = caller.world.leader_of(region_id).and_then(|(_, status)| status.region);
                 leader.is_some_and(|region| {
                     region.configuration().voters.len() == 3 && !region.configuration().is_joint()
                 })
             };
-            asker.world.stores().len() == 4 && has_three(RegionId::PLACEMENT) && has_three(RegionId::FIRST)
+            caller.world.stores().len() == 4 && has_three(RegionId::PLACEMENT) && has_three(RegionId::FIRST)
         });
-        self.ask(
+        self.call(
             HostId(0),
             ChangeSettings { is_balancing: Some(false), ..ChangeSettings::default() },
             Question::Settings,
         );
-        self.ask(HostId(0), AllocateIds { count: 10_000 }, Question::Ids);
-        self.advance(Duration::from_secs(5), |asker| asker.next_id > 0 && asker.open.is_empty());
+        self.call(HostId(0), AllocateIds { count: 10_000 }, Question::Ids);
+        self.advance(Duration::from_secs(5), |caller| caller.next_id > 0 && caller.open.is_empty());
         self.led_since = Some(self.world.now());
     }
 
@@ -189,10 +189,10 @@ impl Asker {
         for (number, wait) in [(reminder::PROBE, 1), (reminder::SPLIT, 2), (reminder::KILL, 500)] {
             self.remind(number, Duration::from_millis(wait));
         }
-        self.advance(Duration::from_secs(200), |asker| {
-            asker.killed_leaders >= KILL_COUNT
-                && asker.splits.len() == SPLIT_COUNT
-                && asker.splits.iter().all(|split| split.visible_at.is_some())
+        self.advance(Duration::from_secs(200), |caller| {
+            caller.killed_leaders >= KILL_COUNT
+                && caller.splits.len() == SPLIT_COUNT
+                && caller.splits.iter().all(|split| split.visible_at.is_some())
         });
     }
 
@@ -200,12 +200,12 @@ impl Asker {
         self.world.alarm(self.world.now() + wait, Alarm::Client(0, number));
     }
 
-    fn ask(&mut self, host: HostId, call: impl Into<Call>, question: Question) {
-        let call = self.world.call(ASKER, host, CallBody::Placement(call.into()));
+    fn call(&mut self, host: HostId, call: impl Into<Call>, question: Question) {
+        let call = self.world.call(CALLER, host, CallBody::Placement(call.into()));
         self.open.insert(call, question);
     }
 
-    fn advance(&mut self, longest: Duration, is_reached: impl Fn(&Asker) -> bool) {
+    fn advance(&mut self, longest: Duration, is_reached: impl Fn(&Caller) -> bool) {
         let end = self.world.now() + longest;
         let mut next_look = 0;
         for step_count in 0_u64.. {
@@ -218,7 +218,7 @@ impl Asker {
             let step = self.world.step(end).expect("it is reached in time");
             match step {
                 Step::Host(host) => self.note_applied(host),
-                Step::Answer(answered) if answered.to == ASKER => self.on_answer(*answered),
+                Step::Answer(answered) if answered.to == CALLER => self.on_answer(*answered),
                 Step::Answer(answered) => {
                     self.operator.on_answer(&mut self.world, *answered).expect("the operator is content");
                 }
@@ -284,14 +284,14 @@ impl Asker {
                 let limit = self.rng.place(80);
                 let ranges = vec![range.clone()];
                 let call = ScanRegions { ranges, limit: u32::try_from(limit).unwrap_or(0) };
-                self.ask(host, call, Question::Scan(range, limit));
+                self.call(host, call, Question::Scan(range, limit));
             }
         }
     }
 
     fn look_up(&mut self, host: HostId, number: u64) {
         let key = key(number);
-        self.ask(host, FindRegion::ByKey(key.clone()), Question::Key(key));
+        self.call(host, FindRegion::ByKey(key.clone()), Question::Key(key));
     }
 
     /// Continues with the splits: begins some, repeats those whose outcome is unknown, and checks whether finished ones
@@ -356,7 +356,7 @@ impl Asker {
         let Some((leader, _)) = self.world.leader_of(split.parent) else { return };
         split.is_asked = true;
         let body = CallBody::Admin(split.parent, AdminAction::Split(split.split.clone()));
-        let call = self.world.call(ASKER, leader, body);
+        let call = self.world.call(CALLER, leader, body);
         self.open.insert(call, Question::Split(at));
     }
 
@@ -367,7 +367,7 @@ impl Asker {
             |host: &HostId| self.world.store(*host).is_some_and(|store| store.region(split.parent).is_none());
         let Some(host) = self.world.hosts().find(has_no_part) else { return };
         let call = FindRegion::ByKey(key(split.at));
-        self.ask(host, call, Question::Look(at));
+        self.call(host, call, Question::Look(at));
     }
 
     /// Kills the leader of placement or of some region, one at a time.

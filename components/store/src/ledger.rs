@@ -238,7 +238,7 @@ impl Ledger {
     }
 
     /// Asks the raft workers for memory. Returns `true` for the first caller since they last freed some.
-    pub(crate) fn ask_relief(&self) -> bool {
+    pub(crate) fn request_relief(&self) -> bool {
         !self.wants_relief.swap(true, Ordering::AcqRel)
     }
 
@@ -416,9 +416,9 @@ mod tests {
     #[test]
     fn relief_is_asked_for_once() {
         let ledger = Ledger::new(800);
-        assert!(ledger.ask_relief());
-        assert!(!ledger.ask_relief());
+        assert!(ledger.request_relief());
+        assert!(!ledger.request_relief());
         ledger.on_relief();
-        assert!(ledger.ask_relief());
+        assert!(ledger.request_relief());
     }
 }

@@ -86,7 +86,7 @@ impl Command {
         let is_put = |it: &Mutation| matches!(it.kind, MutationKind::Put | MutationKind::Insert);
         self.txn().map_or_else(
             || self.size_effect() == SizeEffect::Writes,
-            |command| matches!(command, TxnCommand::Prewrite(ask) if ask.mutations.iter().any(is_put)),
+            |command| matches!(command, TxnCommand::Prewrite(request) if request.mutations.iter().any(is_put)),
         )
     }
 }

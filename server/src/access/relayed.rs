@@ -30,43 +30,46 @@ impl Access {
 fn describe(call: Call) -> (&'static str, String, String) {
     let unsigned = |method, target| (method, target, String::new());
     match call {
-        Call::Leader(LeaderCall::ChangeSettings(ask)) => {
-            let change = wire::ChangeSettings::from(ask);
+        Call::Leader(LeaderCall::ChangeSettings(request)) => {
+            let change = wire::ChangeSettings::from(request);
             ("ChangeSettings", settings_target(&change), change.author)
         }
-        Call::Leader(LeaderCall::SetStoreState(ask)) => {
-            ("SetStoreState", format!("store {} = {:?}", ask.store_id, ask.state), ask.author)
+        Call::Leader(LeaderCall::SetStoreState(request)) => {
+            ("SetStoreState", format!("store {} = {:?}", request.store_id, request.state), request.author)
         }
-        Call::Leader(LeaderCall::FinalizeUpgrade(ask)) => {
-            ("FinalizeUpgrade", format!("version {}", ask.version), ask.author)
+        Call::Leader(LeaderCall::FinalizeUpgrade(request)) => {
+            ("FinalizeUpgrade", format!("version {}", request.version), request.author)
         }
-        Call::Leader(LeaderCall::ChangeRegion(ask)) => {
-            ("ChangeRegion", format!("region {}: {:?}", ask.region_id, ask.change), ask.author)
+        Call::Leader(LeaderCall::ChangeRegion(request)) => {
+            ("ChangeRegion", format!("region {}: {:?}", request.region_id, request.change), request.author)
         }
-        Call::Leader(LeaderCall::PinRegions(ask)) => {
-            let ask = wire::PinRegions::from(ask);
-            ("PinRegions", pins_target(&ask), ask.author)
+        Call::Leader(LeaderCall::PinRegions(request)) => {
+            let request = wire::PinRegions::from(request);
+            ("PinRegions", pins_target(&request), request.author)
         }
-        Call::Leader(LeaderCall::RegisterStore(ask)) => {
-            let target = format!("the store at {} as {:?}", ask.record.address, ask.record.certificate_name);
+        Call::Leader(LeaderCall::RegisterStore(request)) => {
+            let target =
+                format!("the store at {} as {:?}", request.record.address, request.record.certificate_name);
             unsigned("RegisterStore", target)
         }
-        Call::Leader(LeaderCall::RetireLostStore(ask)) => {
-            unsigned("RetireLostStore", format!("store {}", ask.store_id))
+        Call::Leader(LeaderCall::RetireLostStore(request)) => {
+            unsigned("RetireLostStore", format!("store {}", request.store_id))
         }
-        Call::Leader(LeaderCall::CancelOperation(ask)) => {
-            unsigned("CancelOperation", format!("operation {}", ask.operation_id))
+        Call::Leader(LeaderCall::CancelOperation(request)) => {
+            unsigned("CancelOperation", format!("operation {}", request.operation_id))
         }
-        Call::Leader(LeaderCall::ScatterRegions(ask)) => {
-            let ids: Vec<_> = ask.region_ids.iter().map(ToString::to_string).collect();
+        Call::Leader(LeaderCall::ScatterRegions(request)) => {
+            let ids: Vec<_> = request.region_ids.iter().map(ToString::to_string).collect();
             unsigned("ScatterRegions", format!("regions {}", ids.join(", ")))
         }
-        Call::Leader(LeaderCall::AllocateIds(ask)) => unsigned("AllocateIds", format!("{} ids", ask.count)),
-        Call::Leader(LeaderCall::MoveSafePoints(ask)) => {
-            unsigned("MoveSafePoints", format!("timestamp {}", ask.txn))
+        Call::Leader(LeaderCall::AllocateIds(request)) => {
+            unsigned("AllocateIds", format!("{} ids", request.count))
         }
-        Call::Local(LocalCall::SplitRegion(ask)) => {
-            unsigned("SplitRegion", format!("region {}", ask.region_id))
+        Call::Leader(LeaderCall::MoveSafePoints(request)) => {
+            unsigned("MoveSafePoints", format!("timestamp {}", request.txn))
+        }
+        Call::Local(LocalCall::SplitRegion(request)) => {
+            unsigned("SplitRegion", format!("region {}", request.region_id))
         }
         Call::Local(LocalCall::GetCluster(_) | LocalCall::FindRegion(_) | LocalCall::ScanRegions(_))
         | Call::Leader(
@@ -85,10 +88,10 @@ fn describe(call: Call) -> (&'static str, String, String) {
 }
 
 /// Describes a change of pins for the audit trail.
-pub(crate) fn pins_target(ask: &wire::PinRegions) -> String {
+pub(crate) fn pins_target(request: &wire::PinRegions) -> String {
     let ids: Vec<_> =
-        ask.region_ids.iter().take(placement::limits::SPLIT_KEYS_MAX).map(u64::to_string).collect();
-    let is_release = ask.time.is_some_and(|time| time.millis == Some(0));
+        request.region_ids.iter().take(placement::limits::SPLIT_KEYS_MAX).map(u64::to_string).collect();
+    let is_release = request.time.is_some_and(|time| time.millis == Some(0));
     format!("regions {}{}", ids.join(", "), if is_release { " (release)" } else { "" })
 }
 

@@ -75,7 +75,7 @@ async fn answer(Extracted(console): Extracted<Arc<Console>>, Query(question): Qu
     let asked = tokio::task::spawn_blocking(move || {
         last.take_if(|last| last.question != question || last.at.elapsed() >= SHARED_FOR);
         let last = last.get_or_insert_with(|| {
-            let answer = question.ask(&console.state.address, &console.state.credentials);
+            let answer = question.fetch(&console.state.address, &console.state.credentials);
             let answer =
                 answer.map_err(|failure| (status_of(&failure), input::escaped_lines(&failure.to_string())));
             Last { question, at: Instant::now(), answer }

@@ -41,7 +41,7 @@ pub(super) struct Connection {
 
 /// The sender of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Asker {
+pub(super) enum CallerKind {
     Client,
     StoreOrOperator,
 }
@@ -96,12 +96,12 @@ impl Connection {
     }
 
     /// Returns whether a request may be answered. A client's request may not if its connection has a reserved place.
-    pub(super) fn admits(&self, asker: Asker) -> bool {
+    pub(super) fn admits(&self, caller_kind: CallerKind) -> bool {
         if self.is_admitted.load(Ordering::Acquire) {
             return true;
         }
         let has_room = self.connections.open.load(Ordering::Acquire) <= self.connections.client_max();
-        let is_admitted = asker == Asker::StoreOrOperator || has_room;
+        let is_admitted = caller_kind == CallerKind::StoreOrOperator || has_room;
         if is_admitted {
             self.is_admitted.store(true, Ordering::Release);
         } else {
@@ -145,13 +145,13 @@ mod tests {
         clients.iter().for_each(Connection::on_first_bytes);
         let mut late = open(&connections, 2);
         late.iter().for_each(Connection::on_first_bytes);
-        assert!(!late[0].admits(Asker::Client), "no place is left for clients");
-        assert!(late[1].admits(Asker::StoreOrOperator));
+        assert!(!late[0].admits(CallerKind::Client), "no place is left for clients");
+        assert!(late[1].admits(CallerKind::StoreOrOperator));
         assert!(Connections::open(&connections).is_none());
-        assert!(clients[0].admits(Asker::Client), "it has its place");
+        assert!(clients[0].admits(CallerKind::Client), "it has its place");
         drop(late.pop());
         drop(clients);
-        assert!(late[0].admits(Asker::Client), "others have left");
+        assert!(late[0].admits(CallerKind::Client), "others have left");
         drop(late);
         assert_eq!(connections.open.load(Ordering::Acquire), 0);
     }

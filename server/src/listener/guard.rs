@@ -27,7 +27,7 @@ use tower::Service;
 
 use super::{
     answers::{Admitted, LeavingBody, Unread, correct_status},
-    connections::{Asker, Connection},
+    connections::{CallerKind, Connection},
     memory::ConnectionMemory,
     requests::{ArrivingBody, Messages},
     rewrite::{Form, RewrittenBody, UNPACKER_BYTES},
@@ -111,7 +111,7 @@ impl Guard {
             let text = types::OtherCluster { meant, own }.to_string();
             return Some(Status::failed_precondition(text).into_http());
         }
-        if self.connection.admits(asker_of(request.method(), request.uri().path())) {
+        if self.connection.admits(caller_kind_of(request.method(), request.uri().path())) {
             return None;
         }
         let text = "the store has as many connections of clients as its limit of open files allows";
@@ -260,9 +260,9 @@ fn is_grpc(content_type: &[u8]) -> bool {
 }
 
 /// Returns the sender of a request. Health checks, and callers of the store's own protocols, are no clients of its data.
-fn asker_of(method: &Method, path: &str) -> Asker {
+fn caller_kind_of(method: &Method, path: &str) -> CallerKind {
     let is_ours = path.starts_with("/sheaf.") || path.starts_with("/grpc.health.");
-    if is_ours || method != Method::POST { Asker::StoreOrOperator } else { Asker::Client }
+    if is_ours || method != Method::POST { CallerKind::StoreOrOperator } else { CallerKind::Client }
 }
 
 #[cfg(test)]

@@ -42,13 +42,13 @@ pub(crate) async fn cluster_status(
     sizes: &BTreeMap<RegionId, RegionSize>,
     mut map: Option<&mut Map>,
 ) -> Result<ClusterSummary> {
-    let mut cluster = running.ask(GetCluster).await?;
+    let mut cluster = running.call(GetCluster).await?;
     let kept = state.access.settings.borrow().clone();
     // Until placement answers for the first time, its agent assumes the defaults.
     if cluster.heard_at.0 == 0 && kept.cluster_id == running.ident.cluster_id {
         cluster.settings = kept;
     }
-    let stores = Stores::ask(state, running).await?;
+    let stores = Stores::fetch(state, running).await?;
     let conditions = stores.conditions(state, running, cluster.settings.voter_count);
     let (mut health, now) = (Health::default(), running.store.now().wall);
     let (scrub_due, scrub_every) = (cluster.settings.scrub_due(now), cluster.settings.scrub_every());
@@ -104,8 +104,8 @@ pub(super) fn live_store(record: &StoreRecord, own: StoreId, condition: &StoreCo
 
 impl Stores {
     /// Asks placement for the stores that are not removed and, where it does not answer, the stores themselves.
-    pub(crate) async fn ask(state: &State, running: &Running) -> Result<Stores> {
-        let mut statuses = running.ask(GetAllStores { has_removed: false }).await?;
+    pub(crate) async fn fetch(state: &State, running: &Running) -> Result<Stores> {
+        let mut statuses = running.call(GetAllStores { has_removed: false }).await?;
         // The placement leader has at least heard itself.
         let is_from_memory = statuses.iter().all(|status| status.load.is_none());
         // Placement calls a store down after ten seconds. Its heartbeats and a hello tell within two.

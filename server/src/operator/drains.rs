@@ -21,9 +21,9 @@ pub(crate) async fn set_state(
     store_id: StoreId,
     state: StoreState,
 ) -> placement::Result<Option<u64>> {
-    running.ask(SetStoreState { store_id, state, author: author.to_owned() }).await?;
+    running.call(SetStoreState { store_id, state, author: author.to_owned() }).await?;
     // If placement has just failed, the answer comes from memory and may name an earlier drain.
-    let store = running.ask(GetStore { store_id }).await?.filter(|store| store.record.state == state);
+    let store = running.call(GetStore { store_id }).await?.filter(|store| store.record.state == state);
     Ok(store.map(|store| store.record.drain.map_or(0, |drain| drain.operation_id)))
 }
 
@@ -57,7 +57,7 @@ pub(super) async fn list<E>(
 }
 
 async fn all_stores(running: &Running) -> placement::Result<Vec<StoreStatus>> {
-    running.ask(GetAllStores { has_removed: true }).await
+    running.call(GetAllStores { has_removed: true }).await
 }
 
 fn is_draining(store: &StoreStatus) -> bool {

@@ -30,7 +30,7 @@ pub(crate) async fn list_operations<E>(
     placement_group: impl Future<Output = Result<Region, E>>,
     error_of: fn(Error) -> E,
 ) -> Result<OperationList, E> {
-    let (mut of_regions, is_from_memory) = match running.ask(ListOperations::default()).await {
+    let (mut of_regions, is_from_memory) = match running.call(ListOperations::default()).await {
         Err(Error::NotLeader { .. } | Error::Unavailable { .. }) => (Vec::new(), true),
         answer => (answer.map_err(error_of)?, false),
     };

@@ -44,7 +44,7 @@ async fn has_caught_up(running: &Running) -> bool {
 /// Returns false also if the store only remembers a leader: that one is suspected, or has lost its majority.
 async fn is_placement_leader_known(running: &Running, condition: &StoreCondition) -> bool {
     let own_peer = running.store.region(RegionId::PLACEMENT).filter(|group| group.region.is_some());
-    let leader = running.ask(GetCluster).await.ok().and_then(|cluster| cluster.placement_leader);
+    let leader = running.call(GetCluster).await.ok().and_then(|cluster| cluster.placement_leader);
     leader.is_some_and(|id| !condition.suspected.contains(&id))
         && own_peer.is_none_or(|group| group.leader.is_some())
 }

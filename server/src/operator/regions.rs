@@ -30,7 +30,7 @@ pub(crate) async fn page_of_regions(
     let routes = if has_only_own {
         own_routes(running, &range)
     } else {
-        running.ask(ScanRegions { ranges: vec![range.clone()], limit }).await?
+        running.call(ScanRegions { ranges: vec![range.clone()], limit }).await?
     };
     let mut routes = first_page(routes);
     // The next page begins where the last region of this one ends, unless that region holds the end of the range.
@@ -47,9 +47,9 @@ pub(crate) async fn problems(
     running: &Running,
     routes: &[RegionRoute],
 ) -> placement::Result<Vec<(RegionId, RegionHealth)>> {
-    let cluster = running.ask(GetCluster).await?;
+    let cluster = running.call(GetCluster).await?;
     let conditions =
-        Stores::ask(state, running).await?.conditions(state, running, cluster.settings.voter_count);
+        Stores::fetch(state, running).await?.conditions(state, running, cluster.settings.voter_count);
     let all = routes.iter().map(|route| (route.region.id, conditions.judge(route)));
     Ok(all.filter(|(_, health)| !health.problems.is_empty()).collect())
 }
@@ -61,7 +61,7 @@ pub(crate) async fn visit_regions(
 ) -> placement::Result<()> {
     let mut range = KeyRange::ALL;
     loop {
-        let page = running.ask(ScanRegions::of(range.clone())).await?;
+        let page = running.call(ScanRegions::of(range.clone())).await?;
         let last = page.last().map(|route| &route.region.range).filter(|_| page.len() >= SCAN_REGIONS_MAX);
         let next_key = last.filter(|last| last.end() < range.end()).map(|last| last.end_key.clone());
         page.into_iter().for_each(&mut visit);

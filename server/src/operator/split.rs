@@ -39,7 +39,7 @@ pub(crate) async fn split(
         let running = state.running()?;
         state.operations.lock().note_split(split.clone());
         let parent_id = request.region_id;
-        let mut result = running.ask(request).await;
+        let mut result = running.call(request).await;
         match &result {
             Ok(_) => split.end(Some(OperationState::Done), ""),
             // The region may have been split.
@@ -102,11 +102,11 @@ async fn pin_split(
         parts.regions.iter().map(|region| region.id).filter(|id| *id != parent_id).collect();
     let is_wanted = time != PinTime::NONE && running.store.cluster_version().has(Feature::Pins);
     let Some(&region_id) = region_ids.last().filter(|_| is_wanted) else { return Ok(()) };
-    let ask = PinRegions { region_ids, kinds: vec![PinKind::Split], time, author: author.to_owned() };
+    let request = PinRegions { region_ids, kinds: vec![PinKind::Split], time, author: author.to_owned() };
     let deadline = Instant::now() + CALL_DEADLINE;
-    running.ask(FindRegion::Awaited { region_id, epoch: None }).await?;
+    running.call(FindRegion::Awaited { region_id, epoch: None }).await?;
     loop {
-        match running.ask(ask.clone()).await {
+        match running.call(request.clone()).await {
             Err(Error::RegionNotFound(_)) if Instant::now() < deadline => sleep(DIVISION_PAUSE).await,
             result => return result,
         }

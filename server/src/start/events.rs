@@ -88,7 +88,7 @@ impl Membership for Events {
         let state = Arc::clone(&self.state);
         Box::pin(async move {
             let Some(running) = state.running() else { return false };
-            match running.ask(GetStore { store_id }).await {
+            match running.call(GetStore { store_id }).await {
                 Ok(Some(found)) => found.record.state == StoreState::Removed,
                 Ok(None) | Err(_) => false,
             }

@@ -63,18 +63,18 @@ pub(super) async fn greet(state: Arc<State>, ident: StoreIdent) -> Failure {
 /// Says hello to an address, and writes down which store answers there. If the book has another address for that store, from a start
 /// that does not fit this one, this process asks there too. So a wrong address in the book ends when the store itself answers.
 async fn visit(state: &State, own: StoreIdent, address: &str) -> Result<Hello, HelloError> {
-    let answer = ask(state, address).await?;
+    let answer = request_hello(state, address).await?;
     if answer.cluster_id == own.cluster_id.0 && answer.store_id != own.store_id.0 {
         state.on_hello(&answer);
         if let Some(other) = note(&state.book, address, &answer) {
-            let there = ask(state, &other).await.ok();
+            let there = request_hello(state, &other).await.ok();
             correct(&state.book, &answer, &other, there.as_ref());
         }
     }
     Ok(answer)
 }
 
-async fn ask(state: &State, address: &str) -> Result<Hello, HelloError> {
+async fn request_hello(state: &State, address: &str) -> Result<Hello, HelloError> {
     let answer = state.greet(address).await;
     answer.inspect_err(|error| tracing::debug!(address, %error, "no answer to a hello"))
 }

@@ -24,7 +24,7 @@ use proto::{
     Message,
     kvrpcpb::{Context as RegionContext, RawGetRequest, RawPutRequest},
     tikvpb::{
-        batch_commands_request::{Request, request::Cmd as Ask},
+        batch_commands_request::{Request, request::Cmd as RequestCmd},
         batch_commands_response::{Response, response::Cmd as Reply},
     },
 };
@@ -252,10 +252,10 @@ fn encode_requests(context: &RegionContext, is_get: bool) -> Arc<[Bytes]> {
     let request = |number: u64| {
         let (context, key) = (Some(context.clone()), key(number * 7_919 % KEYS).into());
         let cmd = if is_get {
-            Ask::RawGet(RawGetRequest { context, key, ..RawGetRequest::default() })
+            RequestCmd::RawGet(RawGetRequest { context, key, ..RawGetRequest::default() })
         } else {
             let value = Bytes::from_static(&[7; VALUE_BYTES]);
-            Ask::RawPut(RawPutRequest { context, key, value, ..RawPutRequest::default() })
+            RequestCmd::RawPut(RawPutRequest { context, key, value, ..RawPutRequest::default() })
         };
         // A static slice is copied without a count of references.
         Bytes::from_static(Request { cmd: Some(cmd) }.encode_to_vec().leak())

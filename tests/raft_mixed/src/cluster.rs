@@ -163,11 +163,16 @@ impl Cluster {
     }
 
     /// Makes the leader do something. Returns `false` if there is none or it refuses.
-    pub fn ask(&mut self, what: impl FnOnce(&mut dyn Member, Instant) -> bool) -> bool {
+    pub fn call_leader(&mut self, what: impl FnOnce(&mut dyn Member, Instant) -> bool) -> bool {
         let Some(leader) = self.leader().map(slot) else { return false };
         let is_done = what(self.members[leader].as_mut(), self.now);
         self.look_at(leader);
         is_done
+    }
+
+    #[deprecated = "use `call_leader`"]
+    pub fn ask(&mut self, what: impl FnOnce(&mut dyn Member, Instant) -> bool) -> bool {
+        self.call_leader(what)
     }
 
     /// Runs until a condition holds. Panics if that takes too long.

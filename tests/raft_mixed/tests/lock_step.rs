@@ -30,7 +30,7 @@ fn perform(cluster: &mut Cluster, operation: &Operation) {
     match operation {
         Operation::Propose(payload) => {
             let count = cluster.commands().len();
-            while !cluster.ask(|leader, now| leader.propose(now, payload)) {
+            while !cluster.call_leader(|leader, now| leader.propose(now, payload)) {
                 cluster.run(1);
             }
             cluster.run_until(&name, |cluster| cluster.commands().len() > count);
@@ -43,13 +43,13 @@ fn perform(cluster: &mut Cluster, operation: &Operation) {
             // Their leader accepts a change but replaces it by an empty entry if it cannot tell whether an earlier
             // change is applied. The user must then repeat the change.
             let has_come = (0..100).any(|_| {
-                let is_taken = cluster.ask(|leader, now| leader.change(now, voters));
+                let is_taken = cluster.call_leader(|leader, now| leader.change(now, voters));
                 cluster.run_until_within(if is_taken { 2_000 } else { 100 }, is_done)
             });
             assert!(has_come, "{name}: asked for in vain");
         }
         Operation::Transfer(to) => {
-            cluster.ask(|leader, now| {
+            cluster.call_leader(|leader, now| {
                 leader.transfer(now, *to);
                 true
             });

@@ -11,7 +11,7 @@ use proto::{
     raft::{Beat, Frame, Hello, HelloRequest, HelloResponse, Lane, LaneOpen, StoreMessage, store_message},
     tikvpb::{
         BatchCommandsEmptyRequest, BatchCommandsRequest, BatchCommandsResponse,
-        batch_commands_request as ask, batch_commands_response::response::Cmd as Reply,
+        batch_commands_request as batch_request, batch_commands_response::response::Cmd as Reply,
         tikv_client::TikvClient,
     },
 };
@@ -47,7 +47,7 @@ impl OpenStream {
     pub(crate) async fn check(&mut self) -> Result<()> {
         self.last_id += 1;
         let empty = BatchCommandsEmptyRequest { test_id: self.last_id, delay_time: 0 };
-        let request = ask::Request { cmd: Some(ask::request::Cmd::Empty(empty)) };
+        let request = batch_request::Request { cmd: Some(batch_request::request::Cmd::Empty(empty)) };
         let batch = BatchCommandsRequest {
             requests: vec![request],
             request_ids: vec![self.last_id],
@@ -116,7 +116,8 @@ async fn an_unknown_command_gets_its_own_answer() -> Result<()> {
         value: "1".into(),
         ..kv::RawPutRequest::default()
     };
-    let known = ask::Request { cmd: Some(ask::request::Cmd::RawPut(known)) }.encode_to_vec();
+    let known =
+        batch_request::Request { cmd: Some(batch_request::request::Cmd::RawPut(known)) }.encode_to_vec();
     // `Coprocessor` (field 22) and an unused number, with contents that no other command could parse.
     let unknown = [&b"\xb2\x01\x04\xff\xff\xff\xff"[..], &b"\xc2\x3e\x00"[..]];
     let mut batch = Vec::new();

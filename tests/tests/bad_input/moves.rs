@@ -139,7 +139,7 @@ async fn a_change_happens_once_and_alone() -> Result<()> {
     let change_id = cluster.operate(async |mut admin| admin.allocate_ids(allocate).await).await?.first_id;
     let terms = ChangeTerms { epoch: Some(epoch), change_id, ..ChangeTerms::default() };
     let request = move_to(&[with[0], with[1], without], terms);
-    let ask = async || {
+    let call = async || {
         eventually("placement to know the change", TIMEOUT, async || {
             let asked = cluster.operate(async |mut admin| admin.move_peers(request.clone()).await).await?;
             ensure!(asked.operation_id == change_id, "{asked:?} instead of {change_id}");
@@ -152,7 +152,7 @@ async fn a_change_happens_once_and_alone() -> Result<()> {
     let target = cluster.find_store(without).await?;
     cluster.signal(target, Signal::STOP)?;
     for _ in 0..3 {
-        ask().await?;
+        call().await?;
     }
     let words = [format!("operation {change_id} on region {REGION} is running")];
     let other = move_to(&[with[1], with[2], without], ChangeTerms::default());
@@ -163,7 +163,7 @@ async fn a_change_happens_once_and_alone() -> Result<()> {
 
     // The epoch has changed, but the repeated request is not refused for that, because its change has happened.
     let before = cluster.operations().await?.len();
-    ask().await?;
+    call().await?;
     assert_eq!(cluster.operations().await?.len(), before);
     let (_, mut now_with, _) = region(&cluster).await?;
     now_with.sort_unstable();

@@ -45,7 +45,7 @@ impl Prometheus {
         Ok(Prometheus { address, _process, _folder: folder })
     }
 
-    async fn ask(&self, query: &str) -> Result<Vec<Value>> {
+    async fn query(&self, query: &str) -> Result<Vec<Value>> {
         let mut command = Command::new(installed("promtool")?);
         let ended = command
             .args(["query", "instant", "-o", "json", &format!("http://{}", self.address), query])
@@ -56,7 +56,7 @@ impl Prometheus {
     }
 
     async fn await_series(&self, query: &str) -> Result<()> {
-        eventually(query, TIMEOUT, async || self.ask(query).await?.first().map(drop).context("no series"))
+        eventually(query, TIMEOUT, async || self.query(query).await?.first().map(drop).context("no series"))
             .await
     }
 
@@ -65,7 +65,7 @@ impl Prometheus {
             let word = |it: &Value| {
                 format!("{} {}", it["metric"]["cluster"], it["metric"]["alertname"]).replace('"', "")
             };
-            let found = Vec::from_iter(self.ask(CRITICAL).await?.iter().map(word));
+            let found = Vec::from_iter(self.query(CRITICAL).await?.iter().map(word));
             ensure!(found == expected, "{found:?}");
             Ok(())
         })
@@ -89,7 +89,7 @@ async fn panels_keep_clusters_apart_and_only_an_outage_is_critical() -> Result<(
     {
         prometheus.await_series(&query_of(panel, "prod")).await?;
         ensure!(
-            prometheus.ask(&query_of(panel, "none")).await?.is_empty(),
+            prometheus.query(&query_of(panel, "none")).await?.is_empty(),
             "{} mixes clusters",
             panel["title"]
         );

@@ -20,7 +20,7 @@ fn serve_names(socket: &UdpSocket) -> Result<()> {
     const RECORD: [u8; 16] = [0xc0, 12, 0, 1, 0, 1, 0, 0, 0, 30, 0, 4, 127, 0, 0, 1];
     loop {
         let mut question = [0; 512];
-        let (_, asker) = socket.recv_from(&mut question)?;
+        let (_, caller) = socket.recv_from(&mut question)?;
         let end = HEAD_BYTES + question[HEAD_BYTES..].iter().take_while(|byte| **byte != 0).count() + 5;
         let is_for_ipv4 = question[end - 3] == 1;
         let head = [0x81, 0x80, 0, 1, 0, u8::from(is_for_ipv4), 0, 0, 0, 0];
@@ -29,7 +29,7 @@ fn serve_names(socket: &UdpSocket) -> Result<()> {
             ([&question[..2], &head, &question[HEAD_BYTES..end], record].concat(), socket.try_clone()?);
         thread::spawn(move || {
             thread::park_timeout(Duration::from_millis(DELAY_MS.load(Ordering::Relaxed)));
-            socket.send_to(&answer, asker)
+            socket.send_to(&answer, caller)
         });
     }
 }

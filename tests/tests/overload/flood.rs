@@ -42,7 +42,7 @@ pub(crate) struct Flood {
 
 impl Flood {
     /// Floods the leader of the first region under a [`Watch`]. Every request must be served, or refused with a reason.
-    pub(crate) async fn run(&self, cluster: &Cluster, ask: impl AsyncFn(Store) -> Answer) -> Result<()> {
+    pub(crate) async fn run(&self, cluster: &Cluster, call: impl AsyncFn(Store) -> Answer) -> Result<()> {
         let mut clients = Vec::new();
         for _ in 0..self.client_count {
             let mut stores = Vec::new();
@@ -58,7 +58,7 @@ impl Flood {
         let repeat = async |stores: &[Store]| {
             let mut at = leader;
             loop {
-                let outcome = outcome_of(ask(stores[at].clone()).await)?;
+                let outcome = outcome_of(call(stores[at].clone()).await)?;
                 at = (at + usize::from(outcome == NOT_LEADER)) % stores.len();
                 let mut counts = counts.borrow_mut();
                 *counts.entry(outcome).or_default() += 1;

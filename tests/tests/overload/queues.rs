@@ -8,7 +8,7 @@ use proto::{
     kvrpcpb::{Context, RawGetRequest, RawPutRequest, RawPutResponse},
     tikvpb::{
         BatchCommandsRequest,
-        batch_commands_request::{Request, request::Cmd as Ask},
+        batch_commands_request::{Request, request::Cmd as RequestCmd},
         batch_commands_response::response::Cmd as Reply,
         tikv_client::TikvClient,
     },
@@ -52,7 +52,7 @@ async fn an_overloaded_region_accepts_the_writes_of_a_light_client() -> Result<(
             RawPutRequest { context, key: "light".into(), value: "v".into(), ..RawPutRequest::default() };
         // A client with 50 requests a second has 50 pending if each takes a second.
         let request_ids: Vec<u64> = (0..50).collect();
-        let requests = vec![Request { cmd: Some(Ask::RawPut(put.clone())) }; request_ids.len()];
+        let requests = vec![Request { cmd: Some(RequestCmd::RawPut(put.clone())) }; request_ids.len()];
         let message = BatchCommandsRequest { requests, request_ids, ..Default::default() };
         loop {
             let single = client.raw_put(put.clone()).await?.into_inner();
@@ -141,9 +141,9 @@ fn message(context: &Option<Context>, number: u64) -> BatchCommandsRequest {
     let request = |id| {
         let (context, key) = (context.clone(), key(id));
         let cmd = if is_get(id) {
-            Ask::RawGet(RawGetRequest { context, key, ..RawGetRequest::default() })
+            RequestCmd::RawGet(RawGetRequest { context, key, ..RawGetRequest::default() })
         } else {
-            Ask::RawPut(RawPutRequest { context, key, value: "v".into(), ..RawPutRequest::default() })
+            RequestCmd::RawPut(RawPutRequest { context, key, value: "v".into(), ..RawPutRequest::default() })
         };
         Request { cmd: Some(cmd) }
     };

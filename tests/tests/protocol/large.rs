@@ -15,7 +15,7 @@ use http_body::{Body as _, Frame};
 use proto::{
     Message, kvrpcpb as kv,
     tikvpb::{
-        BatchCommandsRequest, BatchCommandsResponse, batch_commands_request as ask,
+        BatchCommandsRequest, BatchCommandsResponse, batch_commands_request as batch_request,
         batch_commands_response::response::Cmd as Reply,
     },
 };
@@ -85,7 +85,9 @@ async fn put_all(
     encoding: &str,
     puts: &[kv::RawPutRequest],
 ) -> Result<Vec<kv::RawPutResponse>> {
-    let requests = puts.iter().map(|put| ask::Request { cmd: Some(ask::request::Cmd::RawPut(put.clone())) });
+    let requests = puts
+        .iter()
+        .map(|put| batch_request::Request { cmd: Some(batch_request::request::Cmd::RawPut(put.clone())) });
     let request_ids: Vec<_> = (1..=puts.len() as u64).collect();
     let batch = BatchCommandsRequest { requests: requests.collect(), request_ids, ..Default::default() };
     let (messages, status) = call(cluster, BATCH_COMMANDS, encoding, &batch).await?;

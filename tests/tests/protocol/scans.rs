@@ -5,8 +5,8 @@ use futures::stream;
 use proto::{
     kvrpcpb as kv,
     tikvpb::{
-        BatchCommandsRequest, batch_commands_request as ask, batch_commands_response::response::Cmd as Reply,
-        tikv_client::TikvClient,
+        BatchCommandsRequest, batch_commands_request as batch_request,
+        batch_commands_response::response::Cmd as Reply, tikv_client::TikvClient,
     },
 };
 use tests::Options;
@@ -134,7 +134,9 @@ async fn a_permanent_refusal_has_the_error_after_which_stock_clients_stop() -> R
     {
         let mut store = TikvClient::new(channel);
         for (scan, words) in [(&too_long, "65536"), (&other_family, "column family")] {
-            let requests = vec![ask::Request { cmd: Some(ask::request::Cmd::RawScan(scan.clone())) }];
+            let requests = vec![batch_request::Request {
+                cmd: Some(batch_request::request::Cmd::RawScan(scan.clone())),
+            }];
             let batch = BatchCommandsRequest { requests, request_ids: vec![1], ..Default::default() };
             let answers = store.batch_commands(stream::iter([batch])).await?.into_inner().message().await?;
             let reply = answers.and_then(|mut answers| answers.responses.pop()?.cmd);

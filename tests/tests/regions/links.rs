@@ -47,13 +47,13 @@ fn routes_and_status_stay_true_while_links_are_broken() -> Result<()> {
             for asked in 0..5 {
                 eventually("a route", TIMEOUT, async || write_by_route(&cluster, asked, &ids).await).await?;
             }
-            let found = ask(&cluster, 0, "check --only stores").await?;
+            let found = run_at(&cluster, 0, "check --only stores").await?;
             ensure!(links_in(&found)? == broken, "{found}");
-            let listed = ask(&cluster, 4, "region list --problem no-leader").await?;
+            let listed = run_at(&cluster, 4, "region list --problem no-leader").await?;
             ensure!(listed["regions"] == json!([]), "{listed}");
             links.iter().try_for_each(|(from, to)| machines.set_blocked(*from, *to, false))?;
             eventually("the links to work again", TIMEOUT, async || {
-                let status = ask(&cluster, 0, "status").await?;
+                let status = run_at(&cluster, 0, "status").await?;
                 ensure!(status["verdict"] == "healthy" && links_in(&status)?.is_empty(), "{status}");
                 Ok(())
             })
@@ -64,7 +64,7 @@ fn routes_and_status_stay_true_while_links_are_broken() -> Result<()> {
 }
 
 /// Runs a command against one store, and returns its answer.
-async fn ask(cluster: &Cluster, at: usize, line: &str) -> Result<Value> {
+async fn run_at(cluster: &Cluster, at: usize, line: &str) -> Result<Value> {
     let line = format!("{line} -o json --insecure --addr {}", cluster.addresses()[at]);
     let ended = Verb::run(&line.split(' ').collect::<Vec<_>>()).await?;
     serde_json::from_str(&ended.output).with_context(|| format!("{ended:?}"))
@@ -82,7 +82,7 @@ fn links_in(answer: &Value) -> Result<Vec<(u64, u64)>> {
 }
 
 async fn check_status(cluster: &Cluster, asked: usize, broken: &[(u64, u64)]) -> Result<()> {
-    let status = ask(cluster, asked, "status").await?;
+    let status = run_at(cluster, asked, "status").await?;
     ensure!(status["verdict"] == "degraded" && links_in(&status)? == broken, "{status}");
     let stores = status["stores"].as_array().context("no stores")?;
     ensure!(stores.iter().all(|store| store["state"] == "up"), "{status}");

@@ -167,10 +167,10 @@ async fn a_learner_stays_and_is_promoted(cluster: &Cluster, load: &Load) -> Resu
 }
 
 /// Repeats a request until it is accepted: the region may be leaving a joint configuration, or have no leader.
-async fn eventually_started(ask: impl AsyncFn() -> Result<OperationStarted>) -> Result<u64> {
+async fn eventually_started(call: impl AsyncFn() -> Result<OperationStarted>) -> Result<u64> {
     let mut id = 0;
     eventually("a change to begin", TIMEOUT, async || {
-        id = ask().await?.operation_id;
+        id = call().await?.operation_id;
         Ok(())
     })
     .await?;

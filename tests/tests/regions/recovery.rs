@@ -105,10 +105,10 @@ async fn a_survivor_that_placement_never_knew_keeps_its_writes_and_its_id() -> R
     cluster.spawn(2)?;
 
     let (file, address) = (cluster.folder().join("plan.json").display().to_string(), &cluster.addresses()[2]);
-    let ask = |words: &[&str]| Cluster::run_well(&[&["recover"], words, &["--addr", address]].concat());
-    eventually("ten seconds of silence", TIMEOUT, async || ask(&["plan", "--out", &file])).await?;
-    ask(&["apply", &file, "--yes"])?;
-    ask(&["verify"])?;
+    let call = |words: &[&str]| Cluster::run_well(&[&["recover"], words, &["--addr", address]].concat());
+    eventually("ten seconds of silence", TIMEOUT, async || call(&["plan", "--out", &file])).await?;
+    call(&["apply", &file, "--yes"])?;
+    call(&["verify"])?;
     ensure!(cluster.client().await?.get("k").await?.is_some_and(|value| value == "new"));
     let fifth = cluster.add_store()?;
     eventually("a new id", TIMEOUT, async || {

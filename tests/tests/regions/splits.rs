@@ -104,18 +104,18 @@ async fn a_split_at_the_middle_has_one_outcome_if_a_store_is_killed() -> Result<
     let change_id = cluster.operate(async |mut admin| admin.allocate_ids(allocate).await).await?.first_id;
     let request =
         SplitRegionRequest { region_id: REGION, change_id, is_at_middle: true, ..Default::default() };
-    let ask = async |cluster: &Cluster| {
+    let call = async |cluster: &Cluster| {
         let done = cluster.operate(async |mut admin| admin.split_region(request.clone()).await).await?;
         let ranges = done.regions.into_iter().map(|region| (region.id, region.range));
         anyhow::Ok(ranges.collect::<Vec<_>>())
     };
-    let done = ask(&cluster).await?;
+    let done = call(&cluster).await?;
     ensure!(done.len() == 2, "{done:?}");
     let start = done[1].1.as_ref().map(|range| range.start_key.clone());
     ensure!(start.as_deref() == Some(key(KEYS / 2).as_bytes()), "{start:?}");
     let again = async |cluster: &Cluster| {
         eventually("the split to be known", TIMEOUT, async || {
-            let again = ask(cluster).await?;
+            let again = call(cluster).await?;
             ensure!(again == done, "{again:?} instead of {done:?}");
             Ok(())
         })

@@ -79,8 +79,8 @@ async fn every_metric_is_well_formed_and_there_once() {
         Cmd::RawGet(get(context.clone(), "b")),
         Cmd::RawGet(get(context, "a")),
     ];
-    let ask = |cmd| tikvpb::batch_commands_request::Request { cmd: Some(cmd) };
-    let requests = requests.into_iter().map(ask).collect();
+    let call = |cmd| tikvpb::batch_commands_request::Request { cmd: Some(cmd) };
+    let requests = requests.into_iter().map(call).collect();
     let batch = tikvpb::BatchCommandsRequest { requests, request_ids: vec![1, 2, 3], client_send_time_ns: 0 };
     let answers = api.tikv().batch_commands(futures::stream::iter([batch])).await.expect("opened");
     assert!(answers.into_inner().message().await.expect("answered").is_some());

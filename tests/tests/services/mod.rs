@@ -223,14 +223,14 @@ async fn clients_can_act_on_refusals() {
 async fn a_batch_is_answered_request_by_request() {
     let (_cluster, api) = single(KeyMode::Raw).await;
     let context = api.context().await;
-    let ask = |cmd| tikvpb::batch_commands_request::Request { cmd };
+    let call = |cmd| tikvpb::batch_commands_request::Request { cmd };
     let requests = vec![
-        ask(Some(Cmd::RawPut(put(context.clone(), "a", "1")))),
-        ask(Some(Cmd::RawGet(kv::RawGetRequest { cf: "write".into(), ..get(context.clone(), "a") }))),
-        ask(None),
-        ask(Some(Cmd::Empty(tikvpb::BatchCommandsEmptyRequest { test_id: 7, delay_time: 1 }))),
-        ask(Some(Cmd::GetHealthFeedback(kv::GetHealthFeedbackRequest::default()))),
-        ask(Some(Cmd::RawPut(put(None, "a", "1")))),
+        call(Some(Cmd::RawPut(put(context.clone(), "a", "1")))),
+        call(Some(Cmd::RawGet(kv::RawGetRequest { cf: "write".into(), ..get(context.clone(), "a") }))),
+        call(None),
+        call(Some(Cmd::Empty(tikvpb::BatchCommandsEmptyRequest { test_id: 7, delay_time: 1 }))),
+        call(Some(Cmd::GetHealthFeedback(kv::GetHealthFeedbackRequest::default()))),
+        call(Some(Cmd::RawPut(put(None, "a", "1")))),
     ];
     let batch =
         tikvpb::BatchCommandsRequest { requests, request_ids: (1..=6).collect(), client_send_time_ns: 0 };
@@ -254,7 +254,7 @@ async fn a_batch_is_answered_request_by_request() {
     assert!(matches!(&answers_by_id[&6], Some(Answer::RawPut(answer)) if !answer.error.is_empty()));
 
     // A malformed batch ends its own stream, but no other.
-    let requests = vec![ask(Some(Cmd::RawGet(get(context.clone(), "a"))))];
+    let requests = vec![call(Some(Cmd::RawGet(get(context.clone(), "a"))))];
     let broken = tikvpb::BatchCommandsRequest { requests, request_ids: vec![], client_send_time_ns: 0 };
     let mut answers =
         api.tikv().batch_commands(futures::stream::iter([broken])).await.expect("opened").into_inner();

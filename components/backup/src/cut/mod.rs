@@ -154,17 +154,17 @@ impl Cut {
                 let slack = 2 * delay + DRAIN_GROWTH * (number - 1);
                 let hold = (CutStep::HOLD_MIN + slack + 2 * delay).min(CutStep::HOLD_MAX);
                 rounds.hold(hold, DRAIN_MAX + slack).await;
-                let pinned = rounds.ask(CutStep::Pin, PIN_TIMEOUT * number + delay).await;
-                let confirmed = rounds.ask(CutStep::Confirm, STEP_TIMEOUT).await;
+                let pinned = rounds.request(CutStep::Pin, PIN_TIMEOUT * number + delay).await;
+                let confirmed = rounds.request(CutStep::Confirm, STEP_TIMEOUT).await;
                 (pinned, confirmed, stores.now().since(began).min(hold))
             }
             Guarantee::PerRegion => {
-                let confirmed = rounds.ask(CutStep::Confirm, STEP_TIMEOUT).await;
+                let confirmed = rounds.request(CutStep::Confirm, STEP_TIMEOUT).await;
                 stores.sleep(APPLY_WAIT * number * number + delay).await;
-                (rounds.ask(CutStep::Pin, STEP_TIMEOUT).await, confirmed, Duration::ZERO)
+                (rounds.request(CutStep::Pin, STEP_TIMEOUT).await, confirmed, Duration::ZERO)
             }
         };
-        let mut listed = rounds.ask(CutStep::Release, READ_TIMEOUT).await;
+        let mut listed = rounds.request(CutStep::Release, READ_TIMEOUT).await;
         // A late pin may be younger than the confirmations.
         listed.retain(|store_id, _| pinned.contains_key(store_id));
         match judge::cover(range, &listed, &confirmed) {
@@ -190,7 +190,7 @@ impl Cut {
                 })
             }
             Err(judge::Gap { key, regions }) => {
-                rounds.ask(CutStep::Unpin, STEP_TIMEOUT).await;
+                rounds.request(CutStep::Unpin, STEP_TIMEOUT).await;
                 let is_silent = |id: &StoreId| !listed.contains_key(id) || !confirmed.contains_key(id);
                 Err(Error::NoCut { key, regions, silent: all.into_iter().filter(is_silent).collect() })
             }
@@ -223,14 +223,14 @@ impl Cut {
 
     /// Renews the pins. Returns whether every piece still has one.
     pub(crate) async fn renew(&self, stores: &impl Stores) -> bool {
-        let reports = self.rounds(stores).ask(CutStep::Look, STEP_TIMEOUT).await;
+        let reports = self.rounds(stores).request(CutStep::Look, STEP_TIMEOUT).await;
         let has_pin = |store: &u64| reports.get(&StoreId(*store)).is_some_and(|report| report.has_pin);
         self.pieces.iter().all(|piece| piece.stores.iter().any(has_pin))
     }
 
     /// Drops the pins. A store that misses this drops its pin at the end of the lease.
     pub(crate) async fn unpin(&self, stores: &impl Stores) {
-        self.rounds(stores).ask(CutStep::Unpin, STEP_TIMEOUT).await;
+        self.rounds(stores).request(CutStep::Unpin, STEP_TIMEOUT).await;
     }
 
     fn rounds<'a, S>(&self, stores: &'a S) -> Rounds<'a, S> {
@@ -255,24 +255,24 @@ impl<S: Stores> Rounds<'_, S> {
     /// Returns the time by which the slowest round trip exceeds one at a single site. The connections are open by now.
     async fn measure_delay(&self) -> Duration {
         let began = self.stores.now();
-        self.ask(CutStep::Look, ROUND_TRIP_MAX).await;
+        self.request(CutStep::Look, ROUND_TRIP_MAX).await;
         self.stores.now().since(began).min(ROUND_TRIP_MAX).saturating_sub(ROUND_TRIP_NEAR)
     }
 
     /// Holds the writes, and waits at most for `drain` until all peers have applied their logs.
     async fn hold(&self, hold: Duration, drain: Duration) {
         let end = self.stores.now() + drain;
-        self.ask(CutStep::Hold(hold), drain).await;
+        self.request(CutStep::Hold(hold), drain).await;
         while self.stores.now() < end {
             self.stores.sleep(DRAIN_POLL).await;
-            let reports = self.ask(CutStep::Look, end.since(self.stores.now())).await;
+            let reports = self.request(CutStep::Look, end.since(self.stores.now())).await;
             if reports.values().all(|report| report.lagging_count == 0) {
                 break;
             }
         }
     }
 
-    async fn ask(&self, step: CutStep, timeout: Duration) -> Reports {
+    async fn request(&self, step: CutStep, timeout: Duration) -> Reports {
         let answers = self.call(step, timeout).await.into_iter();
         answers.filter_map(|(store_id, answer)| Some((store_id, answer.ok()?))).collect()
     }

@@ -25,7 +25,7 @@ pub(super) async fn fence(
     let (fenced, cause) = (RefCell::new(Vec::new()), Cell::new(None));
     let rest = || rest_of(&open.range, &mut fenced.borrow_mut());
     // Each store is asked at its own pace, so that a silent one delays nothing.
-    let ask = async |store_id: StoreId| {
+    let call = async |store_id: StoreId| {
         while let Some(range) = rest() {
             match cluster.fence(store_id, &range, least_owner).await {
                 Ok(parts) => fenced.borrow_mut().extend(parts),
@@ -36,7 +36,7 @@ pub(super) async fn fence(
             }
         }
     };
-    let asks: Vec<_> = cluster.find().await?.into_iter().map(|store_id| Box::pin(ask(store_id))).collect();
+    let asks: Vec<_> = cluster.find().await?.into_iter().map(|store_id| Box::pin(call(store_id))).collect();
     let silence = async {
         loop {
             let before = fenced.borrow().clone();

@@ -52,7 +52,7 @@ impl Routing {
     }
 
     async fn serve(self: Arc<Routing>, question: Question, first: Waiter) {
-        let result = Arc::clone(&self).ask(question).await;
+        let result = Arc::clone(&self).request(question).await;
         let others = {
             let State { cache, lookups } = &mut *self.state.lock();
             let others = lookups.on_end(cache, result.is_err());
@@ -64,7 +64,7 @@ impl Routing {
     }
 
     /// Asks placement, and puts its answer into the cache.
-    pub(super) async fn ask(self: Arc<Routing>, question: Question) -> Result<(), String> {
+    pub(super) async fn request(self: Arc<Routing>, question: Question) -> Result<(), String> {
         match question {
             Question::Region { position, .. } => {
                 let ((region, leader), others) = self.placement.region_and_others(&position).await?;

@@ -87,7 +87,7 @@ impl Clock {
 /// An action with its bounds, which no longer needs its request.
 enum Task {
     Send(Call, CallTerms),
-    Ask(Question, types::Instant),
+    LookUp(Question, types::Instant),
     Wait(types::Instant),
 }
 
@@ -99,9 +99,9 @@ impl Task {
                 (part, Task::Send(call, terms))
             }
             Action::LookUp { part, position, newer_than } => {
-                (part, Task::Ask(Question::Region { position, newer_than }, request.deadline()))
+                (part, Task::LookUp(Question::Region { position, newer_than }, request.deadline()))
             }
-            Action::BeginSession { part } => (part, Task::Ask(Question::Sessions, request.deadline())),
+            Action::BeginSession { part } => (part, Task::LookUp(Question::Sessions, request.deadline())),
             Action::Wait { part, until } => (part, Task::Wait(until)),
             Action::Finish(_) => unreachable!("it is taken out before"),
         }
@@ -152,7 +152,7 @@ impl Driver {
     pub(crate) async fn timestamp(&self) -> Result<Timestamp> {
         let (began, retry) = (self.now(), &self.options.retry);
         loop {
-            match self.ask_until(began + retry.request_time(), self.timestamps.next(&self.placement)).await {
+            match self.call_until(began + retry.request_time(), self.timestamps.next(&self.placement)).await {
                 Err(_) if self.now().since(began) + limits::LOCK_PAUSE_MAX < retry.operation_timeout => {
                     sleep(limits::LOCK_PAUSE_MAX).await
                 }
@@ -162,7 +162,7 @@ impl Driver {
     }
 
     /// Waits for an answer of placement, but not beyond a deadline.
-    async fn ask_until<T>(
+    async fn call_until<T>(
         &self,
         deadline: types::Instant,
         answer: impl Future<Output = std::result::Result<T, String>>,
@@ -187,13 +187,13 @@ impl Driver {
 
     /// Returns the region that holds a key, as placement knows it.
     pub(crate) async fn find_region(&self, key: Bytes) -> Result<Region> {
-        let found = self.ask_until(self.deadline(), self.placement.region(&Position::At(key))).await;
+        let found = self.call_until(self.deadline(), self.placement.region(&Position::At(key))).await;
         Ok(found.map_err(|reason| Error::Failed(Cause::Placement(reason)))?.0)
     }
 
     /// Returns the regions of a range, as placement knows them.
     pub(crate) async fn regions(&self, range: KeyRange) -> Result<Vec<(Region, Option<PeerIdentity>)>> {
-        self.ask_until(self.deadline(), self.placement.regions(range))
+        self.call_until(self.deadline(), self.placement.regions(range))
             .await
             .map_err(|reason| Error::Failed(Cause::Placement(reason)))
     }
@@ -251,7 +251,7 @@ impl Driver {
         request.step(now, cache, event, actions);
         if cache.sessions.is_old(now) {
             cache.sessions.renew_later(now);
-            tokio::spawn(Arc::clone(&self.routing).ask(Question::Sessions));
+            tokio::spawn(Arc::clone(&self.routing).request(Question::Sessions));
         }
     }
 
@@ -273,9 +273,9 @@ impl Driver {
                 };
                 Event::Answer { part, result: result.map(|(reply, _)| reply) }
             }
-            Task::Ask(question, deadline) => Event::LookedUp {
+            Task::LookUp(question, deadline) => Event::LookedUp {
                 part,
-                result: Box::pin(self.ask_until(deadline, self.routing.learn(question))).await,
+                result: Box::pin(self.call_until(deadline, self.routing.learn(question))).await,
             },
             Task::Wait(until) => {
                 sleep(until.since(self.now())).await;

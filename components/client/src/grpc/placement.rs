@@ -128,7 +128,7 @@ impl Placement {
         let question = |mut client: PdClient<Channel>| async move {
             client.get_members(pdpb::GetMembersRequest { header: None }).await
         };
-        Ok((at, self.ask_at(address, GREETING_TIMEOUT, question).await?))
+        Ok((at, self.call_at(address, GREETING_TIMEOUT, question).await?))
     }
 
     pub(super) fn cluster_id(&self) -> ClusterId {
@@ -184,7 +184,7 @@ impl Placement {
         let limit = i32::try_from(count_max).unwrap_or(i32::MAX);
         let request = pdpb::ScanRegionsRequest { header: self.header(), start_key, limit, end_key };
         let response = self
-            .ask(limits::PLACEMENT_TIMEOUT, |mut client| {
+            .call(limits::PLACEMENT_TIMEOUT, |mut client| {
                 let request = request.clone();
                 async move { client.scan_regions(request).await }
             })
@@ -202,7 +202,7 @@ impl Placement {
     pub(super) async fn timestamps(&self, count: u32) -> Result<Range<u64>, String> {
         let request = pdpb::TsoRequest { header: self.header(), count, dc_location: String::new() };
         let response = self
-            .ask(limits::PLACEMENT_TIMEOUT, |mut client| {
+            .call(limits::PLACEMENT_TIMEOUT, |mut client| {
                 let requests = futures::stream::iter([request.clone()]);
                 async move {
                     let answer = client.tso(requests).await?.into_inner().message().await?;
@@ -224,7 +224,7 @@ impl Placement {
     pub(super) async fn split(&self, keys: Vec<Bytes>) -> Result<Split, String> {
         let request = pdpb::SplitRegionsRequest { header: self.header(), split_keys: keys, retry_limit: 0 };
         let response = self
-            .ask(limits::SPLIT_TIMEOUT, |client| {
+            .call(limits::SPLIT_TIMEOUT, |client| {
                 let request = request.clone();
                 let mut client = client.max_encoding_message_size(limits::MESSAGE_DECODE_BYTES_MAX);
                 async move { client.split_regions(request).await }
@@ -257,7 +257,7 @@ impl Placement {
     async fn store(&self, store_id: StoreId) -> Result<metapb::Store, String> {
         let request = pdpb::GetStoreRequest { header: self.header(), store_id: store_id.0 };
         let response = self
-            .ask(limits::PLACEMENT_TIMEOUT, |mut client| async move { client.get_store(request).await })
+            .call(limits::PLACEMENT_TIMEOUT, |mut client| async move { client.get_store(request).await })
             .await?;
         check_header(response.header)?;
         let store = response.store.filter(|store| !store.address.is_empty());
@@ -267,7 +267,7 @@ impl Placement {
     async fn get_region(&self, key: Bytes) -> Result<pdpb::GetRegionResponse, String> {
         let request = pdpb::GetRegionRequest { header: self.header(), region_key: key, need_buckets: false };
         let response = self
-            .ask(limits::PLACEMENT_TIMEOUT, |mut client| {
+            .call(limits::PLACEMENT_TIMEOUT, |mut client| {
                 let request = request.clone();
                 async move { client.get_region(request).await }
             })
@@ -279,7 +279,7 @@ impl Placement {
     async fn get_prev_region(&self, key: Bytes) -> Result<pdpb::GetRegionResponse, String> {
         let request = pdpb::GetRegionRequest { header: self.header(), region_key: key, need_buckets: false };
         let response = self
-            .ask(limits::PLACEMENT_TIMEOUT, |mut client| {
+            .call(limits::PLACEMENT_TIMEOUT, |mut client| {
                 let request = request.clone();
                 async move { client.get_prev_region(request).await }
             })
@@ -293,7 +293,7 @@ impl Placement {
     }
 
     /// Asks the endpoints in turn until one answers, beginning with the one that answered last.
-    async fn ask<T, F>(
+    async fn call<T, F>(
         &self,
         time_max: Duration,
         question: impl Fn(PdClient<Channel>) -> F,
@@ -305,7 +305,7 @@ impl Placement {
         let mut reason = "no address was given".to_owned();
         for step in 0..self.endpoints.len() {
             let at = (first + step) % self.endpoints.len();
-            match self.ask_at(&self.endpoints[at], time_max, &question).await {
+            match self.call_at(&self.endpoints[at], time_max, &question).await {
                 Ok(response) => {
                     self.current.store(at, Ordering::Relaxed);
                     return Ok(response.into_inner());
@@ -316,7 +316,7 @@ impl Placement {
         Err(reason)
     }
 
-    async fn ask_at<T, F>(
+    async fn call_at<T, F>(
         &self,
         address: &str,
         time_max: Duration,

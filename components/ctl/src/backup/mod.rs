@@ -101,7 +101,7 @@ async fn watch<T>(progress: &Progress, work: impl Future<Output = T>) -> Result<
 }
 
 /// Asks the operator. Once [`watch`] has run, Ctrl-C no longer ends the process, so the question needs a thread of its own.
-async fn ask<T: Send + 'static>(question: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
+async fn prompt<T: Send + 'static>(question: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
     let (sender, answer) = oneshot::channel();
     std::thread::spawn(move || drop(sender.send(question())));
     watch(&Progress::default(), answer).await?.expect("the question does not panic")

@@ -5,7 +5,7 @@ use std::time::Duration;
 use backup::{BackupId, Disposition, Entry, Progress, Pruned, Pruning, Retention, State};
 
 use super::{
-    ask,
+    prompt,
     storage::{IfMissing, Place},
     watch,
 };
@@ -55,7 +55,7 @@ pub(super) async fn run(args: Args) -> Result<Code> {
         print_dry_run(&consequences);
         return Ok(Code::Done);
     }
-    ask(move || ask_consent(&consequences, has_agreed)).await?;
+    prompt(move || ask_consent(&consequences, has_agreed)).await?;
     let pruned = watch(&Progress::default(), repository.prune(&pruning)).await??;
     Ok(report(&args.place, &pruning, pruned))
 }

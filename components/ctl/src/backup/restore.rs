@@ -7,7 +7,7 @@ use tokio::time::timeout;
 use types::{Feature, KeyMode, memcomparable};
 
 use super::{
-    ask, moments,
+    moments, prompt,
     records::{keys_text, restore_text},
     storage::{IfMissing, Place, Storage},
     stores::Cluster,
@@ -128,7 +128,7 @@ async fn carry_out(args: &Args, cluster: &Cluster, restore: &Restore<'_>) -> Res
     }
     let (changing, danger) = (args.changing.clone(), danger(args, &facts));
     let consequences = consequences(cluster, restore, &facts);
-    if !ask(move || changing.is_agreed_despite(&consequences, danger.as_deref())).await? {
+    if !prompt(move || changing.is_agreed_despite(&consequences, danger.as_deref())).await? {
         return Ok(());
     }
     let Restored { key_count, data_bytes, written_count } =

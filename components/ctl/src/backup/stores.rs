@@ -83,7 +83,10 @@ impl Cluster {
     pub(crate) async fn change(&self, action: &str, change: ChangeSettings) -> Result<()> {
         let mut attempt = 1;
         loop {
-            match self.any().ask(action, async |mut admin| admin.change_settings(change.clone()).await).await
+            match self
+                .any()
+                .request(action, async |mut admin| admin.change_settings(change.clone()).await)
+                .await
             {
                 Err(failure) if failure.may_pass() && attempt < RECORD_ATTEMPTS => attempt += 1,
                 recorded => return recorded.map(drop),

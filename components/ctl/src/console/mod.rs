@@ -64,12 +64,17 @@ pub struct Question {
 
 impl Question {
     /// Asks the store at `address`, and returns JSON. It blocks.
-    pub fn ask(&self, address: &str, credentials: &Credentials) -> Result<String> {
+    pub fn fetch(&self, address: &str, credentials: &Credentials) -> Result<String> {
         crate::block_on(async {
             let mut json = Box::pin(self.answer(&Context::new(&[address.to_owned()], credentials)?)).await?;
             escape_strings(&mut json);
             Ok(json.to_string())
         })
+    }
+
+    #[deprecated = "use `fetch`"]
+    pub fn ask(&self, address: &str, credentials: &Credentials) -> Result<String> {
+        self.fetch(address, credentials)
     }
 
     async fn answer(&self, context: &Context) -> Result<Value> {
@@ -88,7 +93,7 @@ impl Question {
             ),
             View::History => {
                 let (history, events) = tokio::join!(
-                    History::ask(context, since, Vec::new(), self.store),
+                    History::fetch(context, since, Vec::new(), self.store),
                     self.events(context, since)
                 );
                 let history = history?;
@@ -129,7 +134,7 @@ impl Question {
         } else {
             format!(" {}", KeyFormat::Text.flags_of(&range))
         };
-        let found = map::ask(context, range, AXIS).await?;
+        let found = map::fetch(context, range, AXIS).await?;
         Ok(json!({
             "status": page(status::answer(context, &found).await, "status"),
             "map": page(map::answer(&found, AXIS), &format!("region map --width {}{flags}", AXIS.width)),
@@ -137,7 +142,7 @@ impl Question {
     }
 
     async fn events(&self, context: &Context, since: Since) -> Result<Vec<events::Line>> {
-        let mut lines = events::story(events::ask(context, since.span, false).await?.events);
+        let mut lines = events::story(events::fetch(context, since.span, false).await?.events);
         lines.retain(|line| line.names("store", self.store) && line.names("region", self.region));
         Ok(events::folded(&lines))
     }

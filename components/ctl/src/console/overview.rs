@@ -25,7 +25,7 @@ pub(super) async fn overview(context: &Context) -> Result<Value> {
     let (status, found, reported) = tokio::join!(
         context.status_across_links(VitalsRequest { has_history: true, ..VitalsRequest::default() }),
         context.regions(KeyRange::ALL, None),
-        events::ask(context, Duration::from_hours(1), false),
+        events::fetch(context, Duration::from_hours(1), false),
     );
     let status = status?;
     // Only the status tells that the store lacks regions or leaders. To wait for it each time would delay every other answer.

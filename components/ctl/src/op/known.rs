@@ -65,7 +65,7 @@ impl Context {
             Err(Status::unavailable("placement does not answer"))
         };
         let answer = self
-            .ask("ask for the operations", question)
+            .request("ask for the operations", question)
             .await
             .or_else(|failure| remembered.take().ok_or(failure))?;
         Ok(Known { rows: answer.operations, is_from_memory: answer.is_from_memory, ..Known::default() })

@@ -241,7 +241,7 @@ async fn cancel(changing: &Changing, operation_id: u64) -> Result<Code> {
         } else {
             let request = CancelOperationRequest { operation_id };
             let action = format!("cancel operation {operation_id}");
-            context.ask(&action, async |mut admin| admin.cancel_operation(request).await).await?;
+            context.request(&action, async |mut admin| admin.cancel_operation(request).await).await?;
         }
         print_line(&format!("operation {operation_id} is cancelled"));
     } else {

@@ -39,7 +39,7 @@ pub(super) async fn merge(args: &Merge) -> Result<Code> {
     }
     let request = MergeRegionsRequest { region_id, neighbour_id, terms: Some(terms(&context, None).await?) };
     let question = async |mut admin: Admin| admin.merge_regions(request).await;
-    let operation_id = context.ask(&action, question).await?.operation_id;
+    let operation_id = context.request(&action, question).await?.operation_id;
     op::wait(&context, &args.waiting, operation_id).await
 }
 
@@ -97,7 +97,7 @@ pub(super) async fn relocate(args: &Move) -> Result<Code> {
         terms: Some(terms(&context, pinning.wire()).await?),
     };
     let question = async |mut admin: Admin| admin.move_peers(request.clone()).await;
-    let operation_id = context.ask(&action, question).await?.operation_id;
+    let operation_id = context.request(&action, question).await?.operation_id;
 
     op::wait(&context, waiting, operation_id).await
 }
@@ -134,7 +134,7 @@ pub(super) async fn change_peer(args: &Peer, is_added: bool) -> Result<Code> {
         true => admin.add_peer(AddPeerRequest { region_id, store_id, is_learner: false, terms }).await,
         false => admin.remove_peer(RemovePeerRequest { region_id, store_id, terms }).await,
     };
-    op::wait(&context, &args.waiting, context.ask(&action, question).await?.operation_id).await
+    op::wait(&context, &args.waiting, context.request(&action, question).await?.operation_id).await
 }
 
 pub(super) async fn lead(args: &Lead) -> Result<Code> {
@@ -159,7 +159,7 @@ pub(super) async fn lead(args: &Lead) -> Result<Code> {
     }
     let request = TransferLeaderRequest { region_id, to_store_id: on, pin: pinning.wire() };
     let question = async |mut admin: Admin| admin.transfer_leader(request).await;
-    let operation_id = context.ask(&action, question).await?.operation_id;
+    let operation_id = context.request(&action, question).await?.operation_id;
     op::wait(&context, waiting, operation_id).await
 }
 
@@ -177,7 +177,7 @@ pub(super) async fn compact(changing: &Changing, region_id: u64) -> Result<Code>
         let question =
             async |mut admin: Admin| admin.compact_region(CompactRegionRequest { region_id }).await;
         let there = context.at(&store.address);
-        match async { there?.ask("compact the log", question).await }.await {
+        match async { there?.request("compact the log", question).await }.await {
             Ok(answer) => print_line(&format!(
                 "store {} has dropped {}",
                 store.id,

@@ -48,10 +48,10 @@ pub(super) async fn run(args: Args) -> Result<Code> {
 }
 
 pub(crate) async fn answer(context: &Context, since: Since, kind: Kind, axis: Axis) -> Result<Answer> {
-    let status = map::ask_one(context, KeyRange::ALL, axis, None).await?;
+    let status = map::fetch_one(context, KeyRange::ALL, axis, None).await?;
     let columns = map::columns(&status);
     let start_keys = columns.iter().map(|column| column.range.clone().unwrap_or_default().start_key);
-    let history = History::ask(context, since, start_keys.collect(), None).await?;
+    let history = History::fetch(context, since, start_keys.collect(), None).await?;
     let line = |(at, slots): (&Moment, &Vec<Slot>)| {
         let of_stores = || slots.iter().filter_map(|slot| kind.of(slot));
         let rate = |column| of_stores().filter_map(|rate| rate.by_range.get(column)).sum::<f32>();

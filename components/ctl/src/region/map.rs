@@ -50,17 +50,17 @@ pub(crate) struct Axis {
 
 pub(super) async fn run(args: Args) -> Result<Code> {
     let (range, axis) = (args.range.filled(args.axis.key_format)?, args.axis);
-    args.reading.show(async |context| Ok(answer(&ask(context, range.clone(), axis).await?, axis))).await
+    args.reading.show(async |context| Ok(answer(&fetch(context, range.clone(), axis).await?, axis))).await
 }
 
 /// Returns a status with the stats of all stores, and with the map of a range.
-pub(crate) async fn ask(context: &Context, range: KeyRange, axis: Axis) -> Result<ClusterStatusResponse> {
+pub(crate) async fn fetch(context: &Context, range: KeyRange, axis: Axis) -> Result<ClusterStatusResponse> {
     let vitals = VitalsRequest::default();
-    context.add_other_stores(ask_one(context, range, axis, Some(vitals)).await?, vitals).await
+    context.add_other_stores(fetch_one(context, range, axis, Some(vitals)).await?, vitals).await
 }
 
 /// Returns the status of one store, with the map of a range.
-pub(super) async fn ask_one(
+pub(super) async fn fetch_one(
     context: &Context,
     range: KeyRange,
     axis: Axis,

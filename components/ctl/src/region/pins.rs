@@ -140,7 +140,7 @@ pub(super) async fn change(Choice { region, only, changing }: &Choice, is_pinned
     };
     changing.rehearse(&context, &action, Change::PinRegions(request.clone())).await?;
     if changing.is_agreed(&consequences)? {
-        context.ask(&action, async |mut admin| admin.pin_regions(request.clone()).await).await?;
+        context.request(&action, async |mut admin| admin.pin_regions(request.clone()).await).await?;
         print_line(&format!("{done} {subject}"));
     }
     Ok(Code::Done)

@@ -73,12 +73,12 @@ async fn await_split(context: &Context, args: &Split, request: &SplitRegionReque
     let (region_id, id) = (request.region_id, request.change_id);
     let action = format!("split region {region_id}");
     let question = async |mut admin: Admin| admin.split_region(request.clone()).await;
-    let ask = || Box::pin(context.ask_within(SPLIT_TIMEOUT, &action, &question));
-    let (mut pending, mut meter) = (ask(), Meter::new());
+    let call = || Box::pin(context.request_within(SPLIT_TIMEOUT, &action, &question));
+    let (mut pending, mut meter) = (call(), Meter::new());
     let look = async || loop {
         if let Ok(answer) = timeout(SPLIT_LOOK_INTERVAL, &mut pending).await {
             // The wait looks again after a failure that may pass.
-            pending = ask();
+            pending = call();
             return Ok(Progress::Ended(answer?.regions));
         }
         if let Ok(Ok(known)) = timeout(SPLIT_LOOK_INTERVAL, context.local_operations()).await

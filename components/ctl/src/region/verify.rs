@@ -32,7 +32,7 @@ async fn await_verdict(context: &Context, region_id: u64) -> Result<(Verdict, St
     let (action, mut since_millis) = (format!("verify region {region_id}"), 0);
     let look = async || {
         let request = VerifyRegion { region_id, since_millis };
-        let found = context.ask(&action, async |mut admin| admin.verify_region(request).await).await?;
+        let found = context.request(&action, async |mut admin| admin.verify_region(request).await).await?;
         since_millis = found.since_millis;
         Ok(match found.verdict() == Verdict::Unspecified {
             true => Progress::Running(format!("the stores compare their copies of region {region_id}")),

@@ -174,7 +174,7 @@ async fn drain(changing: &Changing, waiting: &WaitFlags, store_id: u64) -> Resul
     }
     let request = DrainRequest { store_id, is_undone: false };
     let action = format!("drain store {store_id}");
-    let started = context.ask(&action, async |mut admin| admin.drain(request).await).await?;
+    let started = context.request(&action, async |mut admin| admin.drain(request).await).await?;
     op::wait(&context, waiting, started.operation_id).await
 }
 
@@ -223,7 +223,7 @@ async fn fill(changing: &Changing, store_id: u64) -> Result<Code> {
     if changing.is_agreed(&format!("the drain of store {store_id} ends, and it keeps its copies"))? {
         let request = DrainRequest { store_id, is_undone: true };
         let action = format!("end the drain of store {store_id}");
-        context.ask(&action, async |mut admin| admin.drain(request).await).await?;
+        context.request(&action, async |mut admin| admin.drain(request).await).await?;
         if line.state != "down" {
             context.set_resigned(store_id, false).await?;
         }
@@ -235,8 +235,10 @@ async fn fill(changing: &Changing, store_id: u64) -> Result<Code> {
 async fn forget(changing: &Changing, store_id: u64) -> Result<Code> {
     let context = changing.endpoints.context()?;
     let request = ListStoresRequest { has_removed: true };
-    let stores =
-        context.ask("ask for the stores", async |mut admin| admin.list_stores(request).await).await?.stores;
+    let stores = context
+        .request("ask for the stores", async |mut admin| admin.list_stores(request).await)
+        .await?
+        .stores;
     let row = stores.into_iter().filter_map(|view| view.store).find(|row| row.id == store_id);
     match row.as_ref().map(|row| row.state()) {
         None => return Err(no_store(store_id)),
@@ -273,7 +275,10 @@ async fn forget(changing: &Changing, store_id: u64) -> Result<Code> {
     };
     if changing.is_agreed(&consequences)? {
         let request = ForgetStoreRequest { store_id };
-        context.ask(&action, async |mut admin| admin.forget_store(request).await).await.map_err(advised)?;
+        context
+            .request(&action, async |mut admin| admin.forget_store(request).await)
+            .await
+            .map_err(advised)?;
         print_line(&format!("store {store_id} is removed for good: no region needs it"));
     }
     Ok(Code::Done)
@@ -288,20 +293,20 @@ async fn introduce(changing: &Changing) -> Result<Code> {
     ))? {
         return Ok(Code::Done);
     }
-    let ask = async |address: &str| {
+    let call = async |address: &str| {
         let question = async |mut admin: Admin| admin.introduce(request.clone()).await;
-        changing.endpoints.context_at(address)?.ask("repair the address book", question).await
+        changing.endpoints.context_at(address)?.request("repair the address book", question).await
     };
     let mut answers = Vec::new();
     for address in &request.addresses {
-        answers.push(ask(address).await?);
+        answers.push(call(address).await?);
     }
     let books = answers.iter().flat_map(|answer| &answer.address_book);
     let others = books.filter(|entry| answers.iter().all(|answer| answer.store_id != entry.store_id));
     let others: BTreeMap<_, _> = others.map(|entry| (entry.store_id, entry.address.clone())).collect();
     let mut problems = Vec::new();
     for (store_id, address) in others {
-        match ask(&address).await {
+        match call(&address).await {
             Ok(answer) if answer.store_id == store_id => answers.push(answer),
             Ok(_) | Err(_) => problems.push(format!(
                 "store {store_id} does not answer at {address}: if it runs, add its address to --addr"

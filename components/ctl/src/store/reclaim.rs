@@ -54,7 +54,7 @@ pub(super) async fn run(store_id: u64, args: Args) -> Result<Code> {
     }
     let request = ReclaimRequest { store_id, compacts: false, empties_trash: args.trash };
     for leader in &leaders {
-        ask(leader, request).await?;
+        request_reclaim(leader, request).await?;
     }
     let (store, mut failed_count) = (context.at(&line.address)?, None);
     let look = async || {
@@ -67,7 +67,7 @@ pub(super) async fn run(store_id: u64, args: Args) -> Result<Code> {
                 )));
             }
             tokio::time::sleep(APPLY_DELAY).await;
-            ask(&store, ReclaimRequest { compacts: true, ..request }).await?;
+            request_reclaim(&store, ReclaimRequest { compacts: true, ..request }).await?;
             failed_count = Some(failed);
         }
         let now = disk_use(&store).await?;
@@ -133,8 +133,8 @@ fn removes_expired(vitals: &Vitals) -> bool {
     ClusterVersion::of_field(vitals.cluster_version).has(Feature::RemoveExpired)
 }
 
-async fn ask(store: &Context, request: ReclaimRequest) -> Result<()> {
-    store.ask("reclaim space", async |mut admin| admin.reclaim(request).await).await.map(drop)
+async fn request_reclaim(store: &Context, request: ReclaimRequest) -> Result<()> {
+    store.request("reclaim space", async |mut admin| admin.reclaim(request).await).await.map(drop)
 }
 
 async fn disk_use(store: &Context) -> Result<DiskUse> {

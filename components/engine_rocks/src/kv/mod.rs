@@ -259,7 +259,7 @@ impl KvEngine for RocksKv {
     }
 
     fn reclaim(&self, effort: Reclaim) {
-        self.reclaimer.ask(effort);
+        self.reclaimer.request(effort);
     }
 
     fn set_pace(&self, pace: Arc<dyn Pace>) {

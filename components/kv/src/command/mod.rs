@@ -123,19 +123,19 @@ pub fn clip(command: &mut Command, range: &KeyRange) {
     }
 }
 
-fn with_handler<'a, T>(command: &'a Command, ask: impl FnOnce(&dyn Handler<'a>) -> T) -> T {
+fn with_handler<'a, T>(command: &'a Command, visit: impl FnOnce(&dyn Handler<'a>) -> T) -> T {
     match command {
-        Command::Put(pair) => ask(&put::Put(pair)),
-        Command::BatchPut { pairs } => ask(&batch_put::BatchPut(pairs)),
-        Command::Delete { key } => ask(&delete::Delete(key)),
-        Command::BatchDelete { keys } => ask(&batch_delete::BatchDelete(keys)),
-        Command::DeleteRange { range } => ask(&delete_range::DeleteRange(range)),
-        Command::CompareAndSwap(swap) => ask(&compare_and_swap::Swap(swap)),
-        Command::Fence { range, least_owner } => ask(&fence::Fence { range, least_owner: *least_owner }),
-        Command::Txn(command) => ask(&txn::Step(command)),
-        Command::Placement(txn) => ask(&placement::Transaction(txn)),
+        Command::Put(pair) => visit(&put::Put(pair)),
+        Command::BatchPut { pairs } => visit(&batch_put::BatchPut(pairs)),
+        Command::Delete { key } => visit(&delete::Delete(key)),
+        Command::BatchDelete { keys } => visit(&batch_delete::BatchDelete(keys)),
+        Command::DeleteRange { range } => visit(&delete_range::DeleteRange(range)),
+        Command::CompareAndSwap(swap) => visit(&compare_and_swap::Swap(swap)),
+        Command::Fence { range, least_owner } => visit(&fence::Fence { range, least_owner: *least_owner }),
+        Command::Txn(command) => visit(&txn::Step(command)),
+        Command::Placement(txn) => visit(&placement::Transaction(txn)),
         Command::RemoveExpired { range, expired_by } => {
-            ask(&remove_expired::RemoveExpired { range, expired_by: *expired_by })
+            visit(&remove_expired::RemoveExpired { range, expired_by: *expired_by })
         }
     }
 }

@@ -91,11 +91,12 @@ impl Passed {
     }
 }
 
-pub(super) fn apply(ask: &Archive, rows: &mut Rows<'_>) -> Result<TxnOutcome> {
-    rows.raise_point(archive_point_key, ask.up_to)?;
-    for key in &ask.keys {
+pub(super) fn apply(request: &Archive, rows: &mut Rows<'_>) -> Result<TxnOutcome> {
+    rows.raise_point(archive_point_key, request.up_to)?;
+    for key in &request.keys {
         // The key may have been written since the search.
-        if let Some(deletion) = rows.newest(key)?.filter(|it| it.value.is_none() && it.commit_ts <= ask.up_to)
+        if let Some(deletion) =
+            rows.newest(key)?.filter(|it| it.value.is_none() && it.commit_ts <= request.up_to)
         {
             rows.archive(key, deletion);
         }

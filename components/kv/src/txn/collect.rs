@@ -68,11 +68,11 @@ impl Search {
     }
 }
 
-pub(super) fn apply(ask: &Collect, rows: &mut Rows<'_>) -> Result<TxnOutcome> {
-    rows.raise_point(safe_point_key, ask.safe_point)?;
-    for Mark { key, start_ts } in &ask.marks {
+pub(super) fn apply(request: &Collect, rows: &mut Rows<'_>) -> Result<TxnOutcome> {
+    rows.raise_point(safe_point_key, request.safe_point)?;
+    for Mark { key, start_ts } in &request.marks {
         // A deletion may have been replaced since the search, which postpones its mark.
-        let Some(mark) = rows.mark(key, *start_ts)?.filter(|mark| mark.due_ts <= ask.safe_point) else {
+        let Some(mark) = rows.mark(key, *start_ts)?.filter(|mark| mark.due_ts <= request.safe_point) else {
             continue;
         };
         rows.delete(TxnRow::Mark.key_at(key, *start_ts));

@@ -11,9 +11,9 @@ use super::{
 };
 use crate::Result;
 
-pub(super) fn commit(ask: &Commit, rows: &mut Rows<'_>) -> Result<TxnOutcome> {
-    let &Commit { start_ts, commit_ts, .. } = ask;
-    let keys = primary_first(ask, rows)?;
+pub(super) fn commit(request: &Commit, rows: &mut Rows<'_>) -> Result<TxnOutcome> {
+    let &Commit { start_ts, commit_ts, .. } = request;
+    let keys = primary_first(request, rows)?;
     for (at, key) in keys.iter().enumerate() {
         if rows.is_full() {
             let keys = keys[at..].iter().copied().cloned().collect();
@@ -38,9 +38,9 @@ pub(super) fn commit(ask: &Commit, rows: &mut Rows<'_>) -> Result<TxnOutcome> {
     Ok(TxnOutcome::Done)
 }
 
-pub(super) fn rollback(ask: &Rollback, rows: &mut Rows<'_>) -> Result<TxnOutcome> {
-    let start_ts = ask.start_ts;
-    for key in &ask.keys {
+pub(super) fn rollback(request: &Rollback, rows: &mut Rows<'_>) -> Result<TxnOutcome> {
+    let start_ts = request.start_ts;
+    for key in &request.keys {
         let ending = match rows.own_lock(key, start_ts)? {
             Some(row) if !row.is_committed => {
                 rows.roll_back(&row);
@@ -66,15 +66,15 @@ pub(super) fn rollback(ask: &Rollback, rows: &mut Rows<'_>) -> Result<TxnOutcome
     Ok(TxnOutcome::Done)
 }
 
-pub(super) fn resolve(ask: &Resolve, rows: &mut Rows<'_>) -> Result<TxnOutcome> {
-    let keys = ask.targets.keys();
+pub(super) fn resolve(request: &Resolve, rows: &mut Rows<'_>) -> Result<TxnOutcome> {
+    let keys = request.targets.keys();
     for (at, key) in keys.iter().enumerate() {
         if rows.is_full() {
-            let rest = Resolve { targets: Targets::Keys(keys[at..].to_vec()), fates: ask.fates.clone() };
+            let rest = Resolve { targets: Targets::Keys(keys[at..].to_vec()), fates: request.fates.clone() };
             return Ok(TxnOutcome::Unfinished(TxnCommand::Resolve(rest)));
         }
         let Some(row) = rows.lock(key)? else { continue };
-        match ask.fates.iter().find(|status| status.start_ts == row.lock.start_ts) {
+        match request.fates.iter().find(|status| status.start_ts == row.lock.start_ts) {
             Some(TxnStatus { commit_ts: Timestamp::ZERO, .. }) if !row.is_committed => rows.roll_back(&row),
             Some(status) => {
                 if let Some(error) = commit_lock(row, status.commit_ts, rows)? {
@@ -103,10 +103,10 @@ fn commit_lock(row: LockRow, commit_ts: Timestamp, rows: &mut Rows<'_>) -> Resul
 }
 
 /// Returns the keys with the primary first. A commit may take several entries, and no other key may be committed before it.
-fn primary_first<'a>(ask: &'a Commit, rows: &mut Rows<'_>) -> Result<Vec<&'a Bytes>> {
-    let mut keys: Vec<_> = ask.keys.iter().collect();
+fn primary_first<'a>(request: &'a Commit, rows: &mut Rows<'_>) -> Result<Vec<&'a Bytes>> {
+    let mut keys: Vec<_> = request.keys.iter().collect();
     if let [first, _, ..] = keys[..]
-        && let Some(row) = rows.own_lock(first, ask.start_ts)?
+        && let Some(row) = rows.own_lock(first, request.start_ts)?
         && let Some(at) = keys.iter().position(|key| **key == row.lock.primary)
     {
         keys.swap(0, at);

@@ -25,18 +25,19 @@ struct Planned {
     value: Option<Value>,
 }
 
-pub(super) fn lock(ask: &LockKeys, rows: &mut Rows<'_>) -> Result<TxnOutcome> {
+pub(super) fn lock(request: &LockKeys, rows: &mut Rows<'_>) -> Result<TxnOutcome> {
     let (mut locks, mut values, mut value_bytes) = (BTreeMap::new(), Vec::new(), 0);
     let (mut passed_ts, mut lock_bytes) = (Timestamp::ZERO, 0);
-    let outcome =
-        |result, conflict_ts| TxnOutcome::Locking(Locking { result, is_forced: ask.is_forced, conflict_ts });
-    for mutation in &ask.mutations {
-        let Planned { lock, is_changed, value } = match plan(ask, mutation, rows)? {
+    let outcome = |result, conflict_ts| {
+        TxnOutcome::Locking(Locking { result, is_forced: request.is_forced, conflict_ts })
+    };
+    for mutation in &request.mutations {
+        let Planned { lock, is_changed, value } = match plan(request, mutation, rows)? {
             Ok(planned) => planned,
             Err(error) => return Ok(outcome(Err(error), Timestamp::ZERO)),
         };
         if let Some(lock) = lock {
-            if ask.is_forced && lock.for_update_ts > ask.for_update_ts {
+            if request.is_forced && lock.for_update_ts > request.for_update_ts {
                 passed_ts = lock.for_update_ts;
             }
             // The entry is full long before the locks beyond this bound.
@@ -48,11 +49,11 @@ pub(super) fn lock(ask: &LockKeys, rows: &mut Rows<'_>) -> Result<TxnOutcome> {
                 locks.insert(&mutation.key, lock);
             }
         }
-        if ask.wants_values || ask.is_forced {
+        if request.wants_values || request.is_forced {
             let value = value.map(|value| rows.value(&mutation.key, value)).transpose()?;
             value_bytes += value.as_ref().map_or(0, Bytes::len);
             values.push(value);
-        } else if ask.wants_existence {
+        } else if request.wants_existence {
             values.push(value.map(|_| Bytes::new()));
         }
         if value_bytes > OUTCOME_BYTES_MAX {
@@ -65,7 +66,7 @@ pub(super) fn lock(ask: &LockKeys, rows: &mut Rows<'_>) -> Result<TxnOutcome> {
         if rows.has_heads && rows.is_full() {
             return Ok(TxnOutcome::Unfinished(TxnCommand::LockKeys(LockKeys {
                 is_first: false,
-                ..ask.clone()
+                ..request.clone()
             })));
         }
         rows.put_lock(LockRow::new(lock, Value::EMPTY));
@@ -73,12 +74,12 @@ pub(super) fn lock(ask: &LockKeys, rows: &mut Rows<'_>) -> Result<TxnOutcome> {
     Ok(outcome(Ok(values), passed_ts))
 }
 
-pub(super) fn unlock(ask: &Unlock, rows: &mut Rows<'_>) -> Result<TxnOutcome> {
-    for key in ask.targets.keys() {
-        let own = rows.own_lock(key, ask.start_ts)?.map(|row| row.lock);
-        if own
-            .is_some_and(|lock| lock.kind == LockKind::Pessimistic && lock.for_update_ts <= ask.for_update_ts)
-        {
+pub(super) fn unlock(request: &Unlock, rows: &mut Rows<'_>) -> Result<TxnOutcome> {
+    for key in request.targets.keys() {
+        let own = rows.own_lock(key, request.start_ts)?.map(|row| row.lock);
+        if own.is_some_and(|lock| {
+            lock.kind == LockKind::Pessimistic && lock.for_update_ts <= request.for_update_ts
+        }) {
             rows.unlock(key);
         }
     }
@@ -86,11 +87,11 @@ pub(super) fn unlock(ask: &Unlock, rows: &mut Rows<'_>) -> Result<TxnOutcome> {
 }
 
 fn plan(
-    ask: &LockKeys,
+    request: &LockKeys,
     mutation: &Mutation,
     rows: &mut Rows<'_>,
 ) -> Result<std::result::Result<Planned, KeyError>> {
-    let (key, start_ts) = (&mutation.key, ask.start_ts);
+    let (key, start_ts) = (&mutation.key, request.start_ts);
     let abort = |text: &str| Ok(Err(KeyError::Abort(text.to_owned())));
     let own = match rows.lock(key)?.map(|row| row.lock) {
         Some(lock) if lock.start_ts != start_ts => return Ok(Err(KeyError::Locked(Box::new(lock)))),
@@ -101,12 +102,12 @@ fn plan(
     };
     let newest = rows.newest(key)?;
     let ending = rows.ending_with(key, start_ts, newest.as_ref())?;
-    let mut for_update_ts = ask.for_update_ts;
-    if let Some(newer) = newest.as_ref().filter(|newest| newest.commit_ts > ask.for_update_ts) {
-        if !ask.is_forced || ending.is_some() {
+    let mut for_update_ts = request.for_update_ts;
+    if let Some(newer) = newest.as_ref().filter(|newest| newest.commit_ts > request.for_update_ts) {
+        if !request.is_forced || ending.is_some() {
             return Ok(Err(KeyError::Conflict(Box::new(Conflict {
                 key: key.clone(),
-                primary: ask.primary.clone(),
+                primary: request.primary.clone(),
                 start_ts,
                 other_start_ts: newer.start_ts,
                 other_commit_ts: newer.commit_ts,
@@ -127,21 +128,21 @@ fn plan(
     let value = newest.and_then(|newest| newest.value);
     if value.is_some() && mutation.assertion == Assertion::Absent {
         return Ok(Err(KeyError::Exists { key: key.clone() }));
-    } else if value.is_none() && ask.skips_absent {
+    } else if value.is_none() && request.skips_absent {
         return Ok(Ok(Planned { lock: None, is_changed: false, value }));
     }
     let before = own.unwrap_or_default();
     // A late duplicate must not bring back a primary that the transaction has replaced.
     let primary =
-        if before.for_update_ts > for_update_ts { before.primary.clone() } else { ask.primary.clone() };
+        if before.for_update_ts > for_update_ts { before.primary.clone() } else { request.primary.clone() };
     let lock = Lock {
         key: key.clone(),
         primary,
         kind: LockKind::Pessimistic,
         start_ts,
-        ttl_ms: ask.ttl_ms.max(before.ttl_ms),
+        ttl_ms: request.ttl_ms.max(before.ttl_ms),
         for_update_ts: for_update_ts.max(before.for_update_ts),
-        min_commit_ts: ask.min_commit_ts.max(before.min_commit_ts),
+        min_commit_ts: request.min_commit_ts.max(before.min_commit_ts),
         ..Lock::default()
     };
     Ok(Ok(Planned { is_changed: lock != before, lock: Some(lock), value }))

@@ -57,9 +57,15 @@ impl<'a> Handler<'a> for Step<'a> {
                     .all(|status| status.commit_ts.is_zero() || status.commit_ts > status.start_ts),
                 too_early,
             ),
-            TxnCommand::LockKeys(ask) => {
-                require(ask.wants_values || !ask.skips_absent, "lock_only_if_exists needs return_values")?;
-                require(!ask.is_forced || ask.mutations.len() == 1, "a forced lock takes exactly one key")
+            TxnCommand::LockKeys(request) => {
+                require(
+                    request.wants_values || !request.skips_absent,
+                    "lock_only_if_exists needs return_values",
+                )?;
+                require(
+                    !request.is_forced || request.mutations.len() == 1,
+                    "a forced lock takes exactly one key",
+                )
             }
             TxnCommand::Prewrite(_)
             | TxnCommand::Rollback(_)
@@ -87,17 +93,17 @@ impl<'a> Handler<'a> for Step<'a> {
             rows.check_above_safe_point(start_ts)?;
         }
         let outcome = match self.0 {
-            TxnCommand::Prewrite(ask) => prewrite::apply(ask, scope.min_commit_ts, &mut rows)?,
-            TxnCommand::Commit(ask) => finish::commit(ask, &mut rows)?,
-            TxnCommand::Rollback(ask) => finish::rollback(ask, &mut rows)?,
-            TxnCommand::Resolve(ask) => finish::resolve(ask, &mut rows)?,
-            TxnCommand::LockKeys(ask) => lock_keys::lock(ask, &mut rows)?,
-            TxnCommand::Unlock(ask) => lock_keys::unlock(ask, &mut rows)?,
-            TxnCommand::Heartbeat(ask) => status::heartbeat(ask, &mut rows)?,
-            TxnCommand::CheckStatus(ask) => status::check(ask, &mut rows)?,
-            TxnCommand::CheckSecondaries(ask) => status::check_secondaries(ask, &mut rows)?,
-            TxnCommand::Archive(ask) => archive::apply(ask, &mut rows)?,
-            TxnCommand::Collect(ask) => collect::apply(ask, &mut rows)?,
+            TxnCommand::Prewrite(request) => prewrite::apply(request, scope.min_commit_ts, &mut rows)?,
+            TxnCommand::Commit(request) => finish::commit(request, &mut rows)?,
+            TxnCommand::Rollback(request) => finish::rollback(request, &mut rows)?,
+            TxnCommand::Resolve(request) => finish::resolve(request, &mut rows)?,
+            TxnCommand::LockKeys(request) => lock_keys::lock(request, &mut rows)?,
+            TxnCommand::Unlock(request) => lock_keys::unlock(request, &mut rows)?,
+            TxnCommand::Heartbeat(request) => status::heartbeat(request, &mut rows)?,
+            TxnCommand::CheckStatus(request) => status::check(request, &mut rows)?,
+            TxnCommand::CheckSecondaries(request) => status::check_secondaries(request, &mut rows)?,
+            TxnCommand::Archive(request) => archive::apply(request, &mut rows)?,
+            TxnCommand::Collect(request) => collect::apply(request, &mut rows)?,
             TxnCommand::DeleteRange(range) => {
                 for range in TxnRow::ALL.map(|row| row.range(range)) {
                     round.batch_mut().delete_range(&[&range.start_key], &[&range.end_key]);

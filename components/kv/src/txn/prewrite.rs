@@ -48,29 +48,33 @@ enum Way {
 }
 
 /// Applies a prewrite. `least_ts` is the least commit timestamp that its entry allows, or zero.
-pub(super) fn apply(ask: &Prewrite, least_ts: Timestamp, rows: &mut Rows<'_>) -> Result<TxnOutcome> {
+pub(super) fn apply(request: &Prewrite, least_ts: Timestamp, rows: &mut Rows<'_>) -> Result<TxnOutcome> {
     let mut plan = Plan::default();
-    for mutation in &ask.mutations {
+    for mutation in &request.mutations {
         let (row, newest) = (rows.lock(&mutation.key)?, rows.newest(&mutation.key)?);
         let committed = row
             .as_ref()
-            .filter(|row| row.lock.start_ts == ask.start_ts)
+            .filter(|row| row.lock.start_ts == request.start_ts)
             .and_then(LockRow::commit_ts)
             .map(Ending::Committed);
         let lock = row.map(|row| row.lock);
         // The own end comes before every error: a retry must not report a conflict of a committed transaction.
-        match rows.ending_with(&mutation.key, ask.start_ts, newest.as_ref())?.or(committed) {
-            Some(Ending::Committed(commit_ts)) if ask.is_one_phase => {
+        match rows.ending_with(&mutation.key, request.start_ts, newest.as_ref())?.or(committed) {
+            Some(Ending::Committed(commit_ts)) if request.is_one_phase => {
                 return Ok(Way::OnePhase(commit_ts).into());
             }
-            Some(Ending::Committed(commit_ts)) if ask.is_async => return Ok(Way::Async(commit_ts).into()),
+            Some(Ending::Committed(commit_ts)) if request.is_async => return Ok(Way::Async(commit_ts).into()),
             Some(Ending::Committed(_)) => return Ok(Way::TwoPhases.into()),
             Some(Ending::RolledBack) => {
-                return Ok(
-                    conflict(ask, mutation, (ask.start_ts, ask.start_ts), ConflictReason::RolledBack).into()
-                );
+                return Ok(conflict(
+                    request,
+                    mutation,
+                    (request.start_ts, request.start_ts),
+                    ConflictReason::RolledBack,
+                )
+                .into());
             }
-            None => plan.add(ask, mutation, lock, newest),
+            None => plan.add(request, mutation, lock, newest),
         }
     }
     if let Some(error) = plan.error.take() {
@@ -80,12 +84,12 @@ pub(super) fn apply(ask: &Prewrite, least_ts: Timestamp, rows: &mut Rows<'_>) ->
     } else if let Some(error) = plan.failed_assertion.take() {
         return Ok(error.into());
     }
-    let way = plan.choose_way(ask, least_ts, rows.has_heads);
-    let again = || TxnOutcome::Unfinished(TxnCommand::Prewrite(ask.clone()));
+    let way = plan.choose_way(request, least_ts, rows.has_heads);
+    let again = || TxnOutcome::Unfinished(TxnCommand::Prewrite(request.clone()));
     match way {
         // Such a client would take the answer for a commit.
-        Way::TwoPhases if (ask.is_async || ask.is_one_phase) && ask.max_commit_ts.is_zero() => {
-            let text = if plan.moved_bytes > MOVED_BYTES_MAX && ask.is_one_phase && !rows.has_heads {
+        Way::TwoPhases if (request.is_async || request.is_one_phase) && request.max_commit_ts.is_zero() => {
+            let text = if plan.moved_bytes > MOVED_BYTES_MAX && request.is_one_phase && !rows.has_heads {
                 "the values that this transaction replaces are too large for one phase: commit in two, or run `sheaf upgrade finalize`"
             } else {
                 "the region cannot choose a commit timestamp for this transaction: repeat it, or commit in two phases"
@@ -97,7 +101,7 @@ pub(super) fn apply(ask: &Prewrite, least_ts: Timestamp, rows: &mut Rows<'_>) ->
     }
     let outcome = if let Way::OnePhaseByLocks(commit_ts) = way {
         let keys = plan.new.iter().map(|new| new.mutation.key.clone()).collect();
-        TxnOutcome::Unfinished(TxnCommand::Commit(Commit { keys, start_ts: ask.start_ts, commit_ts }))
+        TxnOutcome::Unfinished(TxnCommand::Commit(Commit { keys, start_ts: request.start_ts, commit_ts }))
     } else {
         way.into()
     };
@@ -106,7 +110,7 @@ pub(super) fn apply(ask: &Prewrite, least_ts: Timestamp, rows: &mut Rows<'_>) ->
         if matches!(way, Way::TwoPhases | Way::Async(_)) && rows.has_heads && rows.is_full() {
             return Ok(again());
         }
-        new.write(ask, way, least_ts, rows);
+        new.write(request, way, least_ts, rows);
     }
     Ok(outcome)
 }
@@ -114,21 +118,21 @@ pub(super) fn apply(ask: &Prewrite, least_ts: Timestamp, rows: &mut Rows<'_>) ->
 impl<'a> Plan<'a> {
     fn add(
         &mut self,
-        ask: &Prewrite,
+        request: &Prewrite,
         mutation: &'a Mutation,
         lock: Option<Lock>,
         mut newest: Option<Version>,
     ) {
-        let is_pessimistic = !ask.for_update_ts.is_zero();
+        let is_pessimistic = !request.for_update_ts.is_zero();
         let pessimistic = match lock {
-            Some(lock) if lock.start_ts != ask.start_ts && mutation.guard == Guard::Locked => {
+            Some(lock) if lock.start_ts != request.start_ts && mutation.guard == Guard::Locked => {
                 return self.fail(lock_lost());
             }
             // No waiter ends a pessimistic transaction's conflict here, so a TTL of zero tells its client not to wait.
-            Some(lock) if lock.start_ts != ask.start_ts && is_pessimistic => {
+            Some(lock) if lock.start_ts != request.start_ts && is_pessimistic => {
                 return self.meet(Lock { ttl_ms: 0, ..lock });
             }
-            Some(lock) if lock.start_ts != ask.start_ts => return self.meet(lock),
+            Some(lock) if lock.start_ts != request.start_ts => return self.meet(lock),
             Some(lock) if lock.kind != LockKind::Pessimistic => {
                 return self.repeated.push((lock.is_async, lock.min_commit_ts));
             }
@@ -141,16 +145,16 @@ impl<'a> Plan<'a> {
                 return self.fail(lock_lost());
             }
             // Thousands of long primaries would fill the memory.
-            own => own.map(|lock| Lock { primary: ask.primary.clone(), ..lock }),
+            own => own.map(|lock| Lock { primary: request.primary.clone(), ..lock }),
         };
-        if let Err(error) = check_versions(ask, mutation, pessimistic.is_some(), newest.as_ref()) {
+        if let Err(error) = check_versions(request, mutation, pessimistic.is_some(), newest.as_ref()) {
             return self.fail(error);
         }
         let has_value = newest.as_ref().is_some_and(|newest| newest.value.is_some());
         if mutation.assertion == if has_value { Assertion::Absent } else { Assertion::Exists } {
             let existing =
                 newest.as_ref().map(|newest| (newest.start_ts, newest.commit_ts)).unwrap_or_default();
-            let (key, start_ts, assertion) = (mutation.key.clone(), ask.start_ts, mutation.assertion);
+            let (key, start_ts, assertion) = (mutation.key.clone(), request.start_ts, mutation.assertion);
             self.failed_assertion.get_or_insert(KeyError::AssertionFailed {
                 key,
                 start_ts,
@@ -163,7 +167,7 @@ impl<'a> Plan<'a> {
         }
         if let Some(Value::Inline(value)) = newest.as_mut().and_then(|newest| newest.value.as_mut()) {
             self.moved_bytes += value.len();
-            if !ask.is_one_phase || self.moved_bytes > MOVED_BYTES_MAX {
+            if !request.is_one_phase || self.moved_bytes > MOVED_BYTES_MAX {
                 drop(std::mem::take(value));
             }
         }
@@ -182,9 +186,10 @@ impl<'a> Plan<'a> {
     }
 
     /// Chooses one way for all keys. Locks of an earlier attempt keep their timestamps: their client may have them already.
-    fn choose_way(&self, ask: &Prewrite, least_ts: Timestamp, has_heads: bool) -> Way {
+    fn choose_way(&self, request: &Prewrite, least_ts: Timestamp, has_heads: bool) -> Way {
         let repeated_ts = self.repeated.iter().map(|(_, ts)| *ts).max();
-        if !(ask.is_async || ask.is_one_phase) || self.repeated.iter().any(|(is_async, _)| !is_async) {
+        if !(request.is_async || request.is_one_phase) || self.repeated.iter().any(|(is_async, _)| !is_async)
+        {
             return Way::TwoPhases;
         } else if let Some(ts) = repeated_ts.filter(|_| self.new.is_empty()) {
             return Way::Async(ts);
@@ -194,13 +199,13 @@ impl<'a> Plan<'a> {
             .iter()
             .flat_map(|new| &new.pessimistic)
             .map(|lock| lock.min_commit_ts.max(lock.for_update_ts.next()));
-        let named = [ask.start_ts.next(), ask.for_update_ts.next(), ask.min_commit_ts];
-        if self.new.is_empty() && !ask.is_one_phase {
+        let named = [request.start_ts.next(), request.for_update_ts.next(), request.min_commit_ts];
+        if self.new.is_empty() && !request.is_one_phase {
             // No lock keeps this answer, so it must not raise the timestamp at which the client commits.
             return Way::Async(named.into_iter().fold(Timestamp::ZERO, Timestamp::max));
         }
         let ts = own.chain(named).chain(repeated_ts).fold(least_ts, Timestamp::max);
-        let is_too_late = !ask.max_commit_ts.is_zero() && ts > ask.max_commit_ts;
+        let is_too_late = !request.max_commit_ts.is_zero() && ts > request.max_commit_ts;
         let is_too_early = self.new.iter().flat_map(|new| &new.newest).any(|newest| newest.commit_ts >= ts);
         // A forced lock has the timestamp of a commit, which may be the one after placement's last.
         let known_ts = named.into_iter().fold(least_ts, Timestamp::max);
@@ -208,7 +213,7 @@ impl<'a> Plan<'a> {
             && self.new.iter().flat_map(|new| &new.pessimistic).any(|lock| lock.for_update_ts >= known_ts);
         if least_ts.is_zero() || is_too_late || is_too_early || is_ahead {
             Way::TwoPhases
-        } else if ask.is_one_phase && repeated_ts.is_none() {
+        } else if request.is_one_phase && repeated_ts.is_none() {
             if self.moved_bytes <= MOVED_BYTES_MAX {
                 Way::OnePhase(ts)
             } else if has_heads {
@@ -216,7 +221,7 @@ impl<'a> Plan<'a> {
             } else {
                 Way::TwoPhases
             }
-        } else if ask.is_async {
+        } else if request.is_async {
             Way::Async(ts)
         } else {
             Way::TwoPhases
@@ -225,11 +230,11 @@ impl<'a> Plan<'a> {
 }
 
 impl NewLock<'_> {
-    fn write(self, ask: &Prewrite, way: Way, least_ts: Timestamp, rows: &mut Rows<'_>) {
+    fn write(self, request: &Prewrite, way: Way, least_ts: Timestamp, rows: &mut Rows<'_>) {
         let NewLock { mutation, pessimistic, newest } = self;
         let (kind, value) = match mutation.kind {
             MutationKind::Put | MutationKind::Insert => {
-                (LockKind::Put, rows.put_value(&mutation.key, ask.start_ts, mutation.value.clone()))
+                (LockKind::Put, rows.put_value(&mutation.key, request.start_ts, mutation.value.clone()))
             }
             MutationKind::Delete => (LockKind::Delete, Value::EMPTY),
             MutationKind::Keep | MutationKind::CheckAbsent => (LockKind::Keep, Value::EMPTY),
@@ -238,13 +243,13 @@ impl NewLock<'_> {
         let before = pessimistic.unwrap_or_default();
         let mut lock = Lock {
             key: mutation.key.clone(),
-            primary: ask.primary.clone(),
+            primary: request.primary.clone(),
             kind,
-            start_ts: ask.start_ts,
-            ttl_ms: ask.ttl_ms.max(before.ttl_ms),
-            txn_size: ask.txn_size,
-            for_update_ts: ask.for_update_ts.max(before.for_update_ts),
-            min_commit_ts: ask.min_commit_ts.max(before.min_commit_ts),
+            start_ts: request.start_ts,
+            ttl_ms: request.ttl_ms.max(before.ttl_ms),
+            txn_size: request.txn_size,
+            for_update_ts: request.for_update_ts.max(before.for_update_ts),
+            min_commit_ts: request.min_commit_ts.max(before.min_commit_ts),
             is_async: false,
             secondaries: Vec::new(),
         };
@@ -262,7 +267,7 @@ impl NewLock<'_> {
             Way::Async(ts) => {
                 (lock.is_async, lock.min_commit_ts) = (true, ts);
                 if lock.key == lock.primary {
-                    lock.secondaries.clone_from(&ask.secondaries);
+                    lock.secondaries.clone_from(&request.secondaries);
                 }
                 rows.put_lock(LockRow::new(lock, value));
             }
@@ -289,23 +294,23 @@ impl From<Way> for TxnOutcome {
 
 /// Checks a mutation against the key's newest version.
 fn check_versions(
-    ask: &Prewrite,
+    request: &Prewrite,
     mutation: &Mutation,
     is_locked: bool,
     newest: Option<&Version>,
 ) -> std::result::Result<(), KeyError> {
     let Some(newest) = newest else { return Ok(()) };
     match mutation.guard {
-        Guard::Optimistic if newest.commit_ts > ask.start_ts => {
-            let reason = if ask.for_update_ts.is_zero() {
+        Guard::Optimistic if newest.commit_ts > request.start_ts => {
+            let reason = if request.for_update_ts.is_zero() {
                 ConflictReason::Optimistic
             } else {
                 ConflictReason::Deferred
             };
-            return Err(conflict(ask, mutation, (newest.start_ts, newest.commit_ts), reason));
+            return Err(conflict(request, mutation, (newest.start_ts, newest.commit_ts), reason));
         }
         // A lock that has expired does no harm if nobody has written the key meanwhile.
-        Guard::Locked if !is_locked && newest.commit_ts >= ask.start_ts => return Err(lock_lost()),
+        Guard::Locked if !is_locked && newest.commit_ts >= request.start_ts => return Err(lock_lost()),
         Guard::Optimistic | Guard::Locked | Guard::Blind => {}
     }
     // The second is a check that takes a lock: see `Prewrite::normalized`.
@@ -320,17 +325,17 @@ fn check_versions(
 }
 
 fn conflict(
-    ask: &Prewrite,
+    request: &Prewrite,
     mutation: &Mutation,
     other: (Timestamp, Timestamp),
     reason: ConflictReason,
 ) -> KeyError {
     let (key, primary, (other_start_ts, other_commit_ts)) =
-        (mutation.key.clone(), ask.primary.clone(), other);
+        (mutation.key.clone(), request.primary.clone(), other);
     KeyError::Conflict(Box::new(Conflict {
         key,
         primary,
-        start_ts: ask.start_ts,
+        start_ts: request.start_ts,
         other_start_ts,
         other_commit_ts,
         reason,

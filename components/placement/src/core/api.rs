@@ -1,4 +1,4 @@
-//! The data of placement's calls: changes, splits, routes, operations and errors. `ask` has the calls.
+//! The data of placement's calls: changes, splits, routes, operations and errors. `request` has the calls.
 
 use std::time::Duration;
 

@@ -15,8 +15,8 @@ use types::{
 };
 
 use super::{
-    ask::ReportWait,
     limits::{WAIT_LIFE, WAITS_MAX},
+    request::ReportWait,
 };
 
 /// The waits, which form no cycle.

@@ -1,6 +1,6 @@
 //! Everything that placement decides, without store, clock, thread or chance that is not seeded.
 //!
-//! - `ask`, `api`: the calls and their answers.
+//! - `request`, `api`: the calls and their answers.
 //! - `leader`: what happens where the placement group is led; `rows` are its truth, `registry`, `directory`, `learners`, `tso`,
 //!   `ids` and `operation` the parts of it, `scheduler` what it decides, `need` which stores it must not retire.
 //! - `bootstrapping`: where a cluster begins, and how a process without an identity joins one.
@@ -13,7 +13,6 @@
 
 pub(crate) mod agent;
 pub mod api;
-pub mod ask;
 pub(crate) mod bootstrap;
 pub mod bootstrapping;
 pub(crate) mod codec;
@@ -31,6 +30,7 @@ pub mod problems;
 pub(crate) mod protocol;
 pub mod recovery;
 mod registry;
+pub mod request;
 pub(crate) mod rows;
 pub mod scattering;
 mod scheduler;
@@ -47,4 +47,10 @@ pub mod founding {
     pub use super::bootstrapping::*;
     pub type Founding = Bootstrapping;
     pub type FoundingError = BootstrapError;
+}
+
+#[deprecated = "use `request`"]
+pub mod ask {
+    pub use super::request::{PlacementRequest as Ask, *};
+    pub type Found = RouteAnswer;
 }

@@ -8,7 +8,7 @@ use types::{
 
 use super::{
     api::{Error, SplitRequest},
-    ask::{LeaderAnswer, LeaderCall, SplitRegions},
+    request::{LeaderAnswer, LeaderCall, SplitRegions},
 };
 
 /// A request of one store's placement to another's.

@@ -12,11 +12,11 @@ use types::RegionId;
 
 use super::{
     api::{Error, Result, ScatterRequest},
-    ask::Scattered,
     limits::{
         SCATTER_PAUSE, SCATTER_PAUSE_MAX, SCATTER_REGIONS_ASKED_MAX, SCATTER_REGIONS_MAX, SCATTER_RETRIES,
         SCATTER_UNKNOWN_RETRIES,
     },
+    request::Scattered,
 };
 
 #[derive(Debug)]

@@ -21,12 +21,15 @@ pub use self::leader::LeaderMail;
 use crate::core::{
     agent::{Agent, Effect, LocalRegion, Locals, Requests, SplitKeysAnswer},
     api::{Error, Responder, SplitRequest, Timestamp},
-    ask::{AllocateTimestamps, Answer, Ask, Call, LeaderAnswer, LeaderCall, RelayedChange, ReportWait},
     bootstrap::Identity,
     codec,
     leader::PlacementLeader,
     limits::{REGION_BYTES, REQUEST_BYTES},
     protocol::{Caller, Message, OrphanPeer, RegionGoal, Request, Response},
+    request::{
+        AllocateTimestamps, Answer, Call, LeaderAnswer, LeaderCall, PlacementRequest, RelayedChange,
+        ReportWait,
+    },
 };
 
 /// The most turns that agent and placement leader of one store take in a round. The next round does the rest.
@@ -375,11 +378,16 @@ impl Client {
     }
 
     /// Sends a request. Placement calls the responder exactly once, within about three seconds.
-    pub fn ask<C: Ask>(&self, request: C, responder: Responder<C::Answer>) {
+    pub fn request<C: PlacementRequest>(&self, request: C, responder: Responder<C::Answer>) {
         self.call(request.into(), Responder::new(move |result| responder.reply(result.and_then(C::unwrap))));
     }
 
-    /// Sends any request, as [`Client::ask`] does.
+    #[deprecated = "use `request`"]
+    pub fn ask<C: PlacementRequest>(&self, request: C, responder: Responder<C::Answer>) {
+        self.request(request, responder);
+    }
+
+    /// Sends any request, as [`Client::request`] does.
     pub fn call(&self, call: Call, responder: Responder<Answer>) {
         self.mailbox.send(PlacementMail::Call(call, responder));
     }
@@ -407,15 +415,15 @@ impl PlacementClient for Client {
             let refused = |error: Error| store::Error::Refused(error.to_string());
             responder.reply(result.map(|timestamp| timestamp.version()).map_err(refused));
         };
-        self.ask(AllocateTimestamps { count: 1 }, Responder::new(answer));
+        self.request(AllocateTimestamps { count: 1 }, Responder::new(answer));
     }
 
     fn report_wait(&self, Wait { waiter, holder }: Wait, responder: Option<store::Responder<bool>>) {
-        let ask = ReportWait { waiter, holder, is_over: responder.is_none() };
+        let request = ReportWait { waiter, holder, is_over: responder.is_none() };
         let answer = move |result: Result<bool, Error>| {
             responder.into_iter().for_each(|responder| responder.reply(Ok(result == Ok(true))));
         };
-        self.ask(ask, Responder::new(answer));
+        self.request(request, Responder::new(answer));
     }
 
     fn receive(&self, from: StoreId, message: PlacementMessage) {

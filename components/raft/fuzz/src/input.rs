@@ -309,14 +309,14 @@ impl Host {
                 let _is_refused =
                     self.group.propose(self.now, Bytes::copy_from_slice(&[bits.byte()])).is_err();
             }
-            13 => self.ask(bits),
+            13 => self.request(bits),
             14 => self.compact(),
             _ => self.restart(),
         }
     }
 
     /// Makes a call that an owner may make at any time.
-    fn ask(&mut self, bits: &mut Bits<'_>) {
+    fn request(&mut self, bits: &mut Bits<'_>) {
         let (now, peer) = (self.now, PeerId(u64::from(bits.byte() % 6)));
         let _is_refused = match bits.byte() % 12 {
             0 => self.group.propose_conf_change(now, bits.change()).is_err(),

@@ -66,7 +66,7 @@ pub(crate) fn end_operations(scene: &mut Scene) -> Result<(), Violation> {
 fn order(scene: &mut Scene, call: &Call) -> Result<(), Violation> {
     let end = scene.world.now() + WAIT_MAX;
     loop {
-        match scene.ask(HostId(0), CallBody::Placement(call.clone()), QUIET)? {
+        match scene.call(HostId(0), CallBody::Placement(call.clone()), QUIET)? {
             Some(AnswerBody::Placement(Ok(_))) => return Ok(()),
             answer if scene.world.now() > end => {
                 return Err(unsettled(scene, format!("{call:?} gets {answer:?}")));

@@ -11,7 +11,8 @@ use std::{collections::BTreeMap, ops::ControlFlow, sync::Arc, time::Duration};
 
 use kv::keys::TxnRow;
 use placement::{
-    Ask, ChangeRequest, ListOperations, OperationState, OperationStatus, RegionChange, ScanRegions,
+    ChangeRequest, ListOperations, OperationState, OperationStatus, PlacementRequest, RegionChange,
+    ScanRegions,
 };
 use store::Reason;
 use types::{ClusterVersion, Epoch, KeyRange, PeerIdentity, PeerRole, Region, RegionId, RegionRoute};

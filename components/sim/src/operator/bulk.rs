@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use placement::{
-    Ask, Division, FindRegion, ScanRegions, ScatterRequest, Scattering, SplitRequest,
+    Division, FindRegion, PlacementRequest, ScanRegions, ScatterRequest, Scattering, SplitRequest,
     core::{division, scattering},
 };
 use types::{KeyMode, RegionId};
@@ -80,18 +80,18 @@ impl Bulk {
                 match division.on(event) {
                     Action::Scan(range) => {
                         *event_of = |answer| Event::Scanned(answer.and_then(ScanRegions::unwrap));
-                        self.ask(world, ScanRegions::of(range));
+                        self.call(world, ScanRegions::of(range));
                     }
                     Action::Split(requests) => {
                         *event_of = |answer| {
                             Event::Split(answer.and_then(SplitRequest::unwrap).map(|split| split.regions))
                         };
-                        requests.into_iter().for_each(|request| self.ask(world, request));
+                        requests.into_iter().for_each(|request| self.call(world, request));
                     }
                     Action::AwaitRegions(regions) => {
                         *event_of = |_| Event::Continue;
                         for (region_id, epoch) in regions {
-                            self.ask(world, FindRegion::Awaited { region_id, epoch: Some(epoch) });
+                            self.call(world, FindRegion::Awaited { region_id, epoch: Some(epoch) });
                         }
                     }
                     Action::Wait(time) => self.pause(world, world.now() + time),
@@ -105,7 +105,7 @@ impl Bulk {
                 use scattering::{Action, Event};
                 let answer = answer.map(|answer| answer.and_then(ScatterRequest::unwrap));
                 match scattering.on(answer.map_or(Event::Continue, Event::Scattered)) {
-                    Action::Scatter(request) => self.ask(world, request),
+                    Action::Scatter(request) => self.call(world, request),
                     Action::Wait(time) => self.pause(world, world.now() + time),
                     Action::Finish(Ok(outcome)) if outcome.finished_percent == 100 => {
                         return Some(Finished::Scattered);
@@ -117,7 +117,7 @@ impl Bulk {
         None
     }
 
-    fn ask(&mut self, world: &mut World, request: impl Ask) {
+    fn call(&mut self, world: &mut World, request: impl PlacementRequest) {
         self.pending.insert(world.call(Site::Operator, self.host, CallBody::Placement(request.into())));
     }
 

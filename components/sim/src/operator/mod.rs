@@ -9,8 +9,8 @@ mod upgrade;
 use std::{collections::BTreeMap, time::Duration};
 
 use placement::{
-    AllocateTimestamps, Answer, Ask, ChangeRequest, ChangeSettings, LeaderAnswer, RegionChange, Verdict,
-    Verification, VerifyRegion,
+    AllocateTimestamps, Answer, ChangeRequest, ChangeSettings, LeaderAnswer, PlacementRequest, RegionChange,
+    Verdict, Verification, VerifyRegion,
     limits::{MERGE_AFTER_MIN, SCRUB_EVERY_MIN},
 };
 use store::AdminAction;
@@ -233,7 +233,7 @@ impl Operator {
     }
 
     /// Sends a request to placement on any store, and ignores the answer.
-    pub fn request(&mut self, world: &mut World, request: impl Ask) {
+    pub fn request(&mut self, world: &mut World, request: impl PlacementRequest) {
         world.call(Site::Operator, self.any_host(world), CallBody::Placement(request.into()));
     }
 

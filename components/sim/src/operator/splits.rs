@@ -46,7 +46,7 @@ pub(super) struct Splits {
     allocating: BTreeMap<CallId, usize>,
     calls: BTreeMap<CallId, usize>,
     /// All splits that were requested.
-    asked: Vec<Asked>,
+    asked: Vec<RequestedSplit>,
     /// The blocks of ids from placement: the first id of each block, with the one after its last.
     given: BTreeMap<u64, u64>,
     /// The regions that finished divisions have made.
@@ -56,7 +56,7 @@ pub(super) struct Splits {
 }
 
 /// A split that was requested once or more.
-struct Asked {
+struct RequestedSplit {
     region_id: RegionId,
     split: Split,
     /// True if the split is invalid and must be refused.
@@ -154,7 +154,14 @@ impl Splits {
 
     fn add(&mut self, region_id: RegionId, split: Split, is_impossible: bool) -> usize {
         let (call_count, refusal_count, is_done) = (0, 0, false);
-        self.asked.push(Asked { region_id, split, is_impossible, call_count, refusal_count, is_done });
+        self.asked.push(RequestedSplit {
+            region_id,
+            split,
+            is_impossible,
+            call_count,
+            refusal_count,
+            is_done,
+        });
         self.asked.len() - 1
     }
 
@@ -176,7 +183,7 @@ impl Splits {
         if let Some(children_count) = self.allocating.remove(&call) {
             if let AnswerBody::Placement(Ok(Answer::Leader(LeaderAnswer::AllocateIds(first_id)))) = body {
                 self.note_given(*first_id, first_id + id_count(children_count))?;
-                self.ask(world, *first_id, children_count);
+                self.call(world, *first_id, children_count);
             }
             return Ok(true);
         }
@@ -223,7 +230,7 @@ impl Splits {
     }
 
     /// Splits some region with these ids.
-    fn ask(&mut self, world: &mut World, first_id: u64, children_count: usize) {
+    fn call(&mut self, world: &mut World, first_id: u64, children_count: usize) {
         let regions = world.client_regions();
         if regions.is_empty() || regions.len() + children_count > REGIONS_MAX {
             return;
@@ -335,7 +342,7 @@ impl Splits {
             for child in &asked.split.children {
                 let is_there = regions.contains(&child.region_id);
                 if (asked.is_done && !is_there) || (is_never && is_there) {
-                    let Asked { region_id, split, is_done, .. } = asked;
+                    let RequestedSplit { region_id, split, is_done, .. } = asked;
                     let text = format!("{split:?} of region {region_id}, done: {is_done}, there: {is_there}");
                     return Err(Violation::Misinformed(text));
                 }

@@ -49,8 +49,8 @@ impl Upgrade {
             Some(_) if world.stores().is_empty() => {}
             Some(host) => self.restart(world, host, ClusterVersion::LATEST),
             None => {
-                let ask = FinalizeUpgrade { version: ClusterVersion::LATEST, author: String::new() };
-                world.call(Site::Operator, self.any_host(world), CallBody::Placement(ask.into()));
+                let request = FinalizeUpgrade { version: ClusterVersion::LATEST, author: String::new() };
+                world.call(Site::Operator, self.any_host(world), CallBody::Placement(request.into()));
                 // Placement still has this store's report of its support.
                 let host = self.any_host(world);
                 if self.rng.happens(500) && world.store(host).is_some() {

@@ -24,7 +24,7 @@ use futures::{
     future::{AbortHandle, Either, abortable, select},
     stream::FuturesUnordered,
 };
-use placement::{AllocateTimestamps, Ask, FindRegion};
+use placement::{AllocateTimestamps, FindRegion, PlacementRequest};
 use types::{
     Answer, Instant, Outcome, ReplicaRead, StoreId,
     txn::{Guard, Heartbeat, Prewrite, Targets, Timestamp, TxnAnswer, TxnCommand, TxnOutcome, TxnQuery},
@@ -73,8 +73,8 @@ impl SimClient {
         (SimClient(Rc::new(life)), death)
     }
 
-    pub(super) async fn ask<C: Ask>(&self, question: C) -> Option<C::Answer> {
-        let AnswerBody::Placement(Ok(answer)) = self.ask_placement(question.into()).await else {
+    pub(super) async fn request<C: PlacementRequest>(&self, question: C) -> Option<C::Answer> {
+        let AnswerBody::Placement(Ok(answer)) = self.call_placement(question.into()).await else {
             return None;
         };
         C::unwrap(answer).ok()
@@ -99,7 +99,7 @@ impl SimClient {
         if let (_, Reply::Read(Answer::Txn(answer))) = parts.pop()? { Some(answer) } else { None }
     }
 
-    async fn ask_placement(&self, call: placement::Call) -> AnswerBody {
+    async fn call_placement(&self, call: placement::Call) -> AnswerBody {
         let stores = self.0.shared.port.store_ids();
         let store_id = if stores.is_empty() { StoreId(0) } else { self.0.shared.pick(&stores) };
         self.call(store_id, CallBody::Placement(call), PLACEMENT_TIMEOUT).await
@@ -137,7 +137,7 @@ impl SimClient {
     /// Sends a request, and checks its answer.
     async fn exchange(&self, store_id: StoreId, body: CallBody, timeout: Duration) -> AnswerBody {
         let shared = &self.0.shared;
-        let expected = prewrite_of(&body).map(|ask| shared.answers.borrow_mut().expect(ask));
+        let expected = prewrite_of(&body).map(|request| shared.answers.borrow_mut().expect(request));
         let is_read = matches!(body, CallBody::Read(..));
         let (call, end) = (pin!(shared.port.call(store_id, body)), pin!(self.sleep(timeout)));
         let Either::Left((answer, _)) = select(call, end).await else {
@@ -207,9 +207,9 @@ impl SimClient {
 
     async fn look_up(&self, position: Position) -> Result<(), String> {
         let (key, end) = keys_of(position);
-        let mut answer = self.ask_placement(FindRegion::ByKey(key).into()).await;
+        let mut answer = self.call_placement(FindRegion::ByKey(key).into()).await;
         if let Some(end) = end.filter(|end| begins_at(&answer, end)) {
-            answer = self.ask_placement(FindRegion::BeforeKey(end).into()).await;
+            answer = self.call_placement(FindRegion::BeforeKey(end).into()).await;
         }
         learn(&mut self.0.cache.borrow_mut(), answer)
     }
@@ -240,7 +240,7 @@ impl Cluster for SimClient {
 
     async fn timestamp(&self) -> client::Result<Timestamp> {
         for _ in 0..5 {
-            if let Some(timestamp) = self.ask(AllocateTimestamps { count: 1 }).await {
+            if let Some(timestamp) = self.request(AllocateTimestamps { count: 1 }).await {
                 return Ok(Timestamp(timestamp.version()));
             }
             self.sleep(Duration::from_millis(50)).await;

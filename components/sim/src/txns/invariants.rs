@@ -162,7 +162,7 @@ pub(super) struct Answers {
 
 /// The limits of the answer to a prewrite, from the answers before it was sent.
 pub(super) struct Expected {
-    ask: Prewrite,
+    prewrite: Prewrite,
     /// Those that get a lock.
     keys: BTreeSet<Bytes>,
     /// Zero for a repeated prewrite, which may have got its timestamp earlier.
@@ -177,11 +177,11 @@ impl Answers {
     }
 
     /// Takes a prewrite that is about to be sent.
-    pub(super) fn expect(&mut self, ask: &Prewrite) -> Expected {
-        let locking = ask.mutations.iter().filter(|it| it.kind != MutationKind::CheckAbsent);
+    pub(super) fn expect(&mut self, prewrite: &Prewrite) -> Expected {
+        let locking = prewrite.mutations.iter().filter(|it| it.kind != MutationKind::CheckAbsent);
         let keys: BTreeSet<_> = locking.map(|it| it.key.clone()).collect();
-        let is_first = keys.iter().all(|key| !self.prewrites.contains(&(ask.start_ts, key.clone())));
-        self.prewrites.extend(keys.iter().map(|key| (ask.start_ts, key.clone())));
+        let is_first = keys.iter().all(|key| !self.prewrites.contains(&(prewrite.start_ts, key.clone())));
+        self.prewrites.extend(keys.iter().map(|key| (prewrite.start_ts, key.clone())));
         let reads = self.reads.iter().filter(|((start_key, end_key), _)| {
             let range = KeyRange { start_key: start_key.clone(), end_key: end_key.clone() };
             is_first && keys.iter().any(|key| range.contains_key(key))
@@ -189,31 +189,32 @@ impl Answers {
         let read_ts = reads.map(|(_, ts)| *ts).max().unwrap_or_default();
         let was_declined = self
             .declined
-            .get(&ask.start_ts)
+            .get(&prewrite.start_ts)
             .into_iter()
             .flatten()
             .any(|it| !it.is_empty() && it.is_subset(&keys));
-        Expected { ask: ask.clone(), keys, read_ts, was_declined }
+        Expected { prewrite: prewrite.clone(), keys, read_ts, was_declined }
     }
 
     pub(super) fn check(&mut self, expected: &Expected, outcome: &TxnOutcome, book: &mut Book) {
         let TxnOutcome::Prewritten { min_commit_ts, commit_ts } = *outcome else { return };
-        let Expected { ask, keys, read_ts, was_declined } = expected;
-        if book.faulty.contains(&ask.start_ts) {
+        let Expected { prewrite, keys, read_ts, was_declined } = expected;
+        if book.faulty.contains(&prewrite.start_ts) {
             return;
         }
         let chosen_ts = min_commit_ts.max(commit_ts);
-        let is_declined = (ask.is_async || ask.is_one_phase) && chosen_ts.is_zero();
-        if !chosen_ts.is_zero() && chosen_ts <= ask.start_ts.max(ask.for_update_ts).max(*read_ts) {
-            book.fail(format!("T13, T15: {ask:?} gets {outcome:?} after a read at {read_ts}"));
-        } else if (is_declined && ask.max_commit_ts.is_zero()) || (!commit_ts.is_zero() && !ask.is_one_phase)
+        let is_declined = (prewrite.is_async || prewrite.is_one_phase) && chosen_ts.is_zero();
+        if !chosen_ts.is_zero() && chosen_ts <= prewrite.start_ts.max(prewrite.for_update_ts).max(*read_ts) {
+            book.fail(format!("T13, T15: {prewrite:?} gets {outcome:?} after a read at {read_ts}"));
+        } else if (is_declined && prewrite.max_commit_ts.is_zero())
+            || (!commit_ts.is_zero() && !prewrite.is_one_phase)
         {
-            book.fail(format!("T19: {ask:?} gets {outcome:?}"));
+            book.fail(format!("T19: {prewrite:?} gets {outcome:?}"));
         } else if is_declined {
-            self.declined.entry(ask.start_ts).or_default().insert(keys.clone());
+            self.declined.entry(prewrite.start_ts).or_default().insert(keys.clone());
         } else if !commit_ts.is_zero() || (*was_declined && !chosen_ts.is_zero()) {
             // Locks of two phases stay so: only a commit can have given them a timestamp.
-            book.on_status(ask.start_ts, chosen_ts);
+            book.on_status(prewrite.start_ts, chosen_ts);
         }
     }
 }

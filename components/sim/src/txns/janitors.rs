@@ -90,14 +90,15 @@ impl Process {
             let Some((start_ts, primary)) = self.shared.book.borrow().find_open(up_to) else {
                 return Some(());
             };
-            let ask = CheckStatus {
+            let request = CheckStatus {
                 primary,
                 start_ts,
                 current_ts: Timestamp::MAX,
                 rolls_back_absent: true,
                 ..CheckStatus::default()
             };
-            let TxnOutcome::Status(status) = self.client.send(TxnCommand::CheckStatus(ask)).await?.pop()?
+            let TxnOutcome::Status(status) =
+                self.client.send(TxnCommand::CheckStatus(request)).await?.pop()?
             else {
                 return None;
             };
@@ -152,7 +153,7 @@ impl OwnStore for Process {
         self.record_statuses(gc).await.ok_or("a status is not known")?;
         let new = self
             .client
-            .ask(MoveSafePoints { txn, gc, ..MoveSafePoints::default() })
+            .request(MoveSafePoints { txn, gc, ..MoveSafePoints::default() })
             .await
             .ok_or("no answer")?;
         let old = self.last_points.replace(new.clone());

@@ -289,7 +289,7 @@ async fn work(shared: Rc<Shared>) {
 async fn await_sweep(shared: Rc<Shared>) {
     let (client, _) = SimClient::new(&shared, &Rc::default(), u64::MAX);
     let version_life = Some(Duration::from_secs(shared.pick(&[5, 5, 8])));
-    while client.ask(ChangeSettings { version_life, ..ChangeSettings::default() }).await.is_none() {
+    while client.request(ChangeSettings { version_life, ..ChangeSettings::default() }).await.is_none() {
         client.sleep(LOOK_INTERVAL).await;
     }
     while shared.working_count.get() > 0 {
@@ -307,7 +307,7 @@ async fn await_sweep(shared: Rc<Shared>) {
         }
         client.sleep(LOOK_INTERVAL).await;
     };
-    while client.ask(MoveSafePoints::default()).await.is_none_or(|points| points.gc < end) {
+    while client.request(MoveSafePoints::default()).await.is_none_or(|points| points.gc < end) {
         client.sleep(LOOK_INTERVAL).await;
     }
     shared.is_swept.set(true);

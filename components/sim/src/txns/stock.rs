@@ -18,9 +18,9 @@ use crate::clients::key;
 
 /// Commits the writes of the optimistic transaction at `place` in the book.
 pub(super) async fn commit(client: &SimClient, shared: &Shared, place: usize) -> Option<()> {
-    let (ask, keys) = prewrite_of(client, shared, place).await?;
-    let start_ts = ask.start_ts;
-    match decide(client, ask).await.filter(|_| !shared.happens(50)) {
+    let (request, keys) = prewrite_of(client, shared, place).await?;
+    let start_ts = request.start_ts;
+    match decide(client, request).await.filter(|_| !shared.happens(50)) {
         Some(Timestamp::ZERO) => shared.book.borrow_mut().on_status(start_ts, Timestamp::ZERO),
         Some(commit_ts) => {
             shared.book.borrow_mut().on_acknowledged(place, commit_ts);
@@ -43,7 +43,7 @@ pub(super) async fn collect_like_the_crate(client: &SimClient, shared: &Shared) 
     let TxnAnswer::Locks(locks) = client.query(TxnQuery::Locks(scan)).await? else { return None };
     for met in locks {
         let (start_ts, has_met_pessimistic) = (met.start_ts, met.kind == LockKind::Pessimistic);
-        let ask = CheckStatus {
+        let request = CheckStatus {
             primary: met.primary,
             start_ts,
             current_ts: Timestamp::MAX,
@@ -51,7 +51,7 @@ pub(super) async fn collect_like_the_crate(client: &SimClient, shared: &Shared) 
             has_met_pessimistic,
             ..CheckStatus::default()
         };
-        let TxnOutcome::Status(status) = call(client, TxnCommand::CheckStatus(ask)).await?.pop()? else {
+        let TxnOutcome::Status(status) = call(client, TxnCommand::CheckStatus(request)).await?.pop()? else {
             return None;
         };
         let commit_ts = match status {
@@ -111,7 +111,7 @@ async fn prewrite_of(client: &SimClient, shared: &Shared, place: usize) -> Optio
     let named = mutations.iter().filter(|it| client.is_like_rust() || it.kind != MutationKind::CheckAbsent);
     let mut keys: Vec<_> = named.map(|it| it.key.clone()).collect();
     shared.rng.borrow_mut().shuffle(&mut keys);
-    let mut ask = Prewrite {
+    let mut request = Prewrite {
         mutations,
         primary: keys[0].clone(),
         secondaries: keys[1..].to_vec(),
@@ -123,19 +123,20 @@ async fn prewrite_of(client: &SimClient, shared: &Shared, place: usize) -> Optio
     };
     if !client.is_like_rust() {
         let now = client.timestamp().await.ok()?;
-        (ask.min_commit_ts, ask.max_commit_ts) = (now.next(), Timestamp::at(WallTime(now.time().0 + 2_000)));
+        (request.min_commit_ts, request.max_commit_ts) =
+            (now.next(), Timestamp::at(WallTime(now.time().0 + 2_000)));
     }
-    Some((ask.normalized(), keys))
+    Some((request.normalized(), keys))
 }
 
 /// Returns the commit timestamp; zero after an error that the manual calls "not committed", and `None` after any other.
-async fn decide(client: &SimClient, ask: Prewrite) -> Option<Timestamp> {
+async fn decide(client: &SimClient, request: Prewrite) -> Option<Timestamp> {
     let is_final = |outcome: &TxnOutcome| {
         matches!(outcome.first_error(), Some(KeyError::Conflict(_) | KeyError::LockNotFound { .. }))
     };
-    let (start_ts, primary, mut least) = (ask.start_ts, ask.primary.clone(), Vec::new());
-    let was_one_phase = ask.is_one_phase;
-    for outcome in client.send(TxnCommand::Prewrite(ask)).await? {
+    let (start_ts, primary, mut least) = (request.start_ts, request.primary.clone(), Vec::new());
+    let was_one_phase = request.is_one_phase;
+    for outcome in client.send(TxnCommand::Prewrite(request)).await? {
         let TxnOutcome::Prewritten { min_commit_ts, commit_ts } = outcome else {
             return is_final(&outcome).then_some(Timestamp::ZERO);
         };

@@ -175,7 +175,7 @@ impl Cluster {
             let keys = (done_count..end).map(|at| Bytes::from(format!("{at:05}"))).collect();
             let split = SplitRequest::new(last.expect("there is a region").id, keys);
             self.is_busy = false;
-            self.ask(HostId(0), CallBody::Placement(split.into()), Question::Split);
+            self.call(HostId(0), CallBody::Placement(split.into()), Question::Split);
             self.advance(Duration::from_secs(20), "the split", |cluster| {
                 cluster.is_busy || cluster.has_three_voters(end)
             });
@@ -198,10 +198,10 @@ impl Cluster {
     fn join(&mut self, host: HostId) {
         let record = self.world.applicant(host);
         let body = CallBody::Placement(RegisterStore { record }.into());
-        self.ask(HostId(0), body, Question::Join(host));
+        self.call(HostId(0), body, Question::Join(host));
     }
 
-    fn ask(&mut self, host: HostId, body: CallBody, question: Question) {
+    fn call(&mut self, host: HostId, body: CallBody, question: Question) {
         let call = self.world.call(WRITER, host, body);
         self.open.insert(call, question);
     }
@@ -264,7 +264,7 @@ impl Cluster {
 
     fn set_balancing(&mut self, is_balancing: bool) {
         let call = ChangeSettings { is_balancing: Some(is_balancing), ..ChangeSettings::default() };
-        self.ask(HostId(0), CallBody::Placement(call.into()), Question::Settings);
+        self.call(HostId(0), CallBody::Placement(call.into()), Question::Settings);
     }
 
     /// Checks for a minute that no operation begins while clients write to a few regions, and that the stores
@@ -326,7 +326,7 @@ impl Cluster {
     fn list_operations(&mut self) {
         self.world.alarm(self.world.now() + Duration::from_millis(200), Alarm::Operator(0));
         let body = CallBody::Placement(ListOperations::default().into());
-        self.ask(self.door(), body, Question::Operations);
+        self.call(self.door(), body, Question::Operations);
     }
 
     /// Writes the next waiting pair, or a small value somewhere.
@@ -355,7 +355,7 @@ impl Cluster {
             ..RequestContext::default()
         };
         let request = Request::from(Command::Put(pair));
-        self.ask(host, CallBody::Write(context, request), Question::Write(waiting));
+        self.call(host, CallBody::Write(context, request), Question::Write(waiting));
         self.write_later();
     }
 

@@ -34,7 +34,7 @@ impl Cluster {
         for region_ids in all.chunks(size) {
             let request = ScatterRequest { region_ids: region_ids.to_vec(), group: group.to_owned() };
             let body = CallBody::Placement(request.into());
-            self.ask(self.door(), body, Question::Scatter);
+            self.call(self.door(), body, Question::Scatter);
         }
     }
 

@@ -60,7 +60,7 @@ fn a_hold_keeps_writes_waiting_and_ends_by_itself() -> Result<(), Violation> {
     let (host, key) = (leader(&scene, RegionId::FIRST).expect("it is led"), Bytes::from("held"));
     put(&mut scene, &key, 0)?;
     let began = scene.world.now();
-    scene.ask(host, CallBody::Cut(types::CutStep::Hold(Duration::ZERO), 1), Duration::from_secs(1))?;
+    scene.call(host, CallBody::Cut(types::CutStep::Hold(Duration::ZERO), 1), Duration::from_secs(1))?;
     assert!(has(&mut scene, &key)? && scene.world.now() < began + types::CutStep::HOLD_MIN, "reads go on");
     put(&mut scene, &key, 0)?;
     let waited = scene.world.now().since(began);

@@ -168,7 +168,7 @@ fn write_while_it_stands_still(scene: &mut Scene, host: HostId) -> Result<(), Vi
 fn reads_stale(scene: &mut Scene, host: HostId) -> Result<bool, Violation> {
     let context = RequestContext { region_id: RegionId::FIRST, ..RequestContext::default() };
     let read = CallBody::Read(context, Query::Get { key: MEANWHILE.clone() });
-    match scene.ask(host, read, Duration::from_secs(10))? {
+    match scene.call(host, read, Duration::from_secs(10))? {
         Some(AnswerBody::Read(Ok(Answer::Value(None)))) => Ok(true),
         Some(AnswerBody::Read(Err(_))) => Ok(false),
         other => panic!("the old leader answers {other:?}"),

@@ -6,7 +6,7 @@ use super::*;
 
 fn set_copies(scene: &mut Scene, count: u32) -> Result<(), Violation> {
     let change = ChangeSettings { voter_count: Some(count), ..ChangeSettings::default() };
-    assert_eq!(ask_placement(scene, HostId(0), change)?, Ok(()));
+    assert_eq!(call_placement(scene, HostId(0), change)?, Ok(()));
     reach(scene, 30, |scene| {
         let regions = scene.world.client_regions().into_iter().map(|id| scene.world.leader_of(id)?.1.region);
         regions.into_iter().all(|region| {

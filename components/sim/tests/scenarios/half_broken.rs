@@ -56,7 +56,7 @@ fn serves(scene: &mut Scene, region_id: RegionId, bytes: usize) -> Result<bool, 
     let write = CallBody::Write(context(), Request { session: None, owner: 0, command });
     let reads = (0..8).map(|number| CallBody::Read(context(), Query::Get { key: key(number) }));
     for call in [write].into_iter().chain(reads) {
-        let answer = scene.ask(host, call, Duration::from_secs(1))?;
+        let answer = scene.call(host, call, Duration::from_secs(1))?;
         if !matches!(answer, Some(AnswerBody::Written(Ok(_)) | AnswerBody::Read(Ok(_)))) {
             return Ok(false);
         }
@@ -66,7 +66,7 @@ fn serves(scene: &mut Scene, region_id: RegionId, bytes: usize) -> Result<bool, 
 
 /// Returns whether `sheaf status` would call the cluster healthy: no region has a problem, and no lane is stuck.
 fn is_healthy(scene: &mut Scene) -> Result<bool, Violation> {
-    let Ok(routes) = ask_placement(scene, HostId(0), ScanRegions::of(KeyRange::ALL))? else {
+    let Ok(routes) = call_placement(scene, HostId(0), ScanRegions::of(KeyRange::ALL))? else {
         return Ok(false);
     };
     let stores = || scene.world.hosts().filter_map(|host| scene.world.store(host));
@@ -181,7 +181,7 @@ fn a_store_leads_nothing_while_its_links_alone_are_slow() -> Result<(), Violatio
 fn nothing_moves_while_all_links_are_narrow_alike() -> Result<(), Violation> {
     let mut scene = begin_spread(1, store::Config::default())?;
     let unbalanced = ChangeSettings { is_balancing: Some(false), ..ChangeSettings::default() };
-    assert_eq!(ask_placement(&mut scene, HostId(0), unbalanced)?, Ok(()));
+    assert_eq!(call_placement(&mut scene, HostId(0), unbalanced)?, Ok(()));
     pass(&mut scene, Duration::from_secs(2))?;
     scene.world.hosts().for_each(|host| impair(&mut scene, host, Flaw::Narrow(250_000)));
     let leaders =
@@ -209,7 +209,7 @@ fn a_snapshot_crosses_a_narrow_link_once() -> Result<(), Violation> {
     for number in 0..3 {
         let write =
             |context| CallBody::Write(context, Request { session: None, owner: 0, command: command(number) });
-        ask_leader(&mut scene, &Bytes::from_static(&[0]), write)?;
+        call_leader(&mut scene, &Bytes::from_static(&[0]), write)?;
     }
     pass(&mut scene, Duration::from_secs(5))?;
     set_cut_off(&mut scene, VICTIM, false);
@@ -252,7 +252,7 @@ fn stores_that_swap_their_addresses_are_listed_at_the_new_ones() -> Result<(), V
     for seed in 1..3 {
         let mut scene = begin_spread(seed, store::Config::default())?;
         let listed = |scene: &mut Scene| {
-            let stores = ask_placement(scene, HostId(0), GetAllStores { has_removed: false })?
+            let stores = call_placement(scene, HostId(0), GetAllStores { has_removed: false })?
                 .expect("placement answers");
             let address_of = |host| stores.iter().find(|it| scene.world.host_of(it.record.id) == Some(host));
             Ok::<_, Violation>(Vec::from_iter(
@@ -296,7 +296,7 @@ fn a_leader_that_does_not_reach_placement_hands_its_transactions_over() -> Resul
             .clone();
         let query = TxnQuery::Get { keys: vec![key], at: ReadAt { ts: newest.next(), ..ReadAt::default() } };
         let context = RequestContext { region_id, ..RequestContext::default() };
-        scene.ask(host, CallBody::Read(context, query.into()), Duration::from_secs(1))?;
+        scene.call(host, CallBody::Read(context, query.into()), Duration::from_secs(1))?;
         pass(&mut scene, Duration::from_millis(200))?;
     }
     assert!(is_unfit(&scene, host, Reason::NoTimestamps));

@@ -1,6 +1,6 @@
 //! Partial and one-way partitions that last. Clients reach every store, so each route has to lead them to the real leader.
 
-use placement::{Ask, FindRegion};
+use placement::{FindRegion, PlacementRequest};
 use script::by_tier;
 
 use super::*;
@@ -25,7 +25,7 @@ fn cut(scene: &mut Scene, senders: &[HostId], receivers: &[HostId]) {
 /// Returns whether the peer that a store names for a region leads it, or names the peer that does.
 fn is_routed(scene: &mut Scene, asked: HostId, region_id: RegionId) -> Result<bool, Violation> {
     let body = CallBody::Placement(FindRegion::ById(region_id).into());
-    let Some(AnswerBody::Placement(Ok(answer))) = scene.ask(asked, body, Duration::from_secs(4))? else {
+    let Some(AnswerBody::Placement(Ok(answer))) = scene.call(asked, body, Duration::from_secs(4))? else {
         return Ok(false);
     };
     let world = &scene.world;

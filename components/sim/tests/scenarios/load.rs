@@ -64,7 +64,7 @@ fn a_hot_region_is_split_and_then_nothing_moves_or_merges() -> Result<(), Violat
 fn one_hot_key_is_named_and_causes_no_split() -> Result<(), Violation> {
     let mut scene = begin_hot(1)?;
     pass(&mut scene, Duration::from_secs(22))?;
-    let stores = ask_placement(&mut scene, HostId(0), placement::GetAllStores { has_removed: false })?;
+    let stores = call_placement(&mut scene, HostId(0), placement::GetAllStores { has_removed: false })?;
     let stores = stores.expect("placement serves");
     assert!(stores.iter().any(|store| store.hot_spot.contains("mostly to the key")), "{stores:?}");
     assert_eq!(scene.world.client_regions(), [RegionId::FIRST]);

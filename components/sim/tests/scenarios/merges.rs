@@ -50,11 +50,11 @@ fn a_boundary_moves_back_and_forth_while_writes_stall() -> Result<(), Violation>
         for number in 0..20 {
             let split = SplitRequest::new(RegionId::FIRST, vec![sim::clients::key(4 + number % 4)]);
             let host = leader(&scene, RegionId::FIRST).unwrap_or(HostId(0));
-            scene.ask(host, CallBody::Placement(split.into()), Duration::from_secs(2))?;
+            scene.call(host, CallBody::Placement(split.into()), Duration::from_secs(2))?;
             pass(&mut scene, Duration::from_secs(1))?;
             let Some(source) = scene.world.client_regions().get(1).copied() else { continue };
             let merge = ChangeRequest::new(RegionId::FIRST, RegionChange::Merge(source));
-            scene.ask(host, CallBody::Placement(merge.into()), Duration::from_secs(2))?;
+            scene.call(host, CallBody::Placement(merge.into()), Duration::from_secs(2))?;
             let is_merged = |scene: &Scene| {
                 let target = scene.world.leader_of(RegionId::FIRST).and_then(|(_, peer)| peer.region);
                 target.is_some_and(|region| region.range.end_key.is_empty())

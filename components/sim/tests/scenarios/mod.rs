@@ -123,17 +123,17 @@ fn put(scene: &mut Scene, key: &Bytes, ttl_seconds: u64) -> Result<(), Violation
     let command = Command::Put(Pair { key: key.clone(), value: key.clone(), ttl_seconds });
     let write =
         |context| CallBody::Write(context, Request { session: None, owner: 0, command: command.clone() });
-    ask_leader(scene, key, write).map(drop)
+    call_leader(scene, key, write).map(drop)
 }
 
 /// Returns whether the leader of a key has the value that [`put`] writes.
 fn has(scene: &mut Scene, key: &Bytes) -> Result<bool, Violation> {
-    let answer = ask_leader(scene, key, |context| CallBody::Read(context, Query::Get { key: key.clone() }))?;
+    let answer = call_leader(scene, key, |context| CallBody::Read(context, Query::Get { key: key.clone() }))?;
     Ok(answer == AnswerBody::Read(Ok(Answer::Value(Some(key.clone())))))
 }
 
 /// Retries a request at the leader of a key until it succeeds.
-fn ask_leader(
+fn call_leader(
     scene: &mut Scene,
     key: &Bytes,
     body: impl Fn(RequestContext) -> CallBody,
@@ -144,7 +144,7 @@ fn ask_leader(
             .find(|(_, peer)| peer.region.as_ref().is_some_and(|region| region.range.contains_key(key)));
         if let Some((host, peer)) = found {
             let context = RequestContext { region_id: peer.id, ..RequestContext::default() };
-            let answer = scene.ask(host, body(context), Duration::from_secs(1))?;
+            let answer = scene.call(host, body(context), Duration::from_secs(1))?;
             if let Some(answer @ (AnswerBody::Written(Ok(_)) | AnswerBody::Read(Ok(_)))) = answer {
                 return Ok(answer);
             }
@@ -155,12 +155,12 @@ fn ask_leader(
 }
 
 /// Calls placement through a store, which must answer.
-fn ask_placement<C: placement::Ask>(
+fn call_placement<C: placement::PlacementRequest>(
     scene: &mut Scene,
     host: HostId,
     call: C,
 ) -> Result<placement::Result<C::Answer>, Violation> {
-    match scene.ask(host, CallBody::Placement(call.into()), Duration::from_secs(5))? {
+    match scene.call(host, CallBody::Placement(call.into()), Duration::from_secs(5))? {
         Some(AnswerBody::Placement(answer)) => Ok(answer.and_then(C::unwrap)),
         other => panic!("{other:?}"),
     }

@@ -1,7 +1,7 @@
 //! Clients increment counters while answers are lost, stores die and regions are split. With sessions every counter has the
 //! value that its clients count. No wrong clock and no wrong client id shuts out new sessions.
 
-use placement::{AllocateTimestamps, Ask, Timestamp};
+use placement::{AllocateTimestamps, PlacementRequest, Timestamp};
 use sim::clients::Counter;
 use types::{Outcome, SessionRefusal, SessionStamp};
 
@@ -56,7 +56,7 @@ fn quiet(seed: u64) -> Result<Scene, Violation> {
 fn timestamp(scene: &mut Scene) -> Result<Timestamp, Violation> {
     for _ in 0..30 {
         let call = CallBody::Placement(AllocateTimestamps { count: 1 }.into());
-        if let Some(AnswerBody::Placement(Ok(answer))) = scene.ask(HostId(0), call, 5 * SECOND)? {
+        if let Some(AnswerBody::Placement(Ok(answer))) = scene.call(HostId(0), call, 5 * SECOND)? {
             return Ok(AllocateTimestamps::unwrap(answer).expect("it is a timestamp"));
         }
         pass(scene, SECOND)?;
@@ -73,7 +73,7 @@ fn write_as(scene: &mut Scene, client_id: u64) -> Result<store::Result<Outcome>,
             let context = RequestContext { region_id: RegionId::FIRST, ..RequestContext::default() };
             let call = CallBody::Write(context, Request { session, owner: 0, command: command.clone() });
             if let Some(AnswerBody::Written(answer @ (Ok(_) | Err(store::Error::Session(_))))) =
-                scene.ask(host, call, 5 * SECOND)?
+                scene.call(host, call, 5 * SECOND)?
             {
                 return Ok(answer);
             }

@@ -14,7 +14,7 @@ fn a_leader_that_has_not_applied_a_split_meets_a_peer_that_was_added_behind_it()
     for seed in SEEDS {
         let mut scene = begin_in(machines(seed, 4, config.clone()), seed, 1)?;
         let unbalanced = ChangeSettings { is_balancing: Some(false), ..ChangeSettings::default() };
-        assert_eq!(ask_placement(&mut scene, HostId(0), unbalanced)?, Ok(()));
+        assert_eq!(call_placement(&mut scene, HostId(0), unbalanced)?, Ok(()));
         let (first, status) = scene.world.leader_of(RegionId::FIRST).expect("the region has a leader");
         let before = status.region.expect("a leader has data");
         let mut stores = scene.world.stores().into_iter();

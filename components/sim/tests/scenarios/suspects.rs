@@ -16,7 +16,7 @@ fn id_of(scene: &Scene, host: HostId) -> StoreId {
 
 /// Returns the number of operations so far that make a store the leader.
 fn count_transfers_to(scene: &mut Scene, store_id: StoreId) -> Result<usize, Violation> {
-    let operations = ask_placement(scene, ASKED, ListOperations::default())?.expect("placement answers");
+    let operations = call_placement(scene, ASKED, ListOperations::default())?.expect("placement answers");
     Ok(operations.iter().filter(|status| status.operation.goal.leader() == Some(store_id)).count())
 }
 
@@ -46,7 +46,7 @@ fn no_write_waits_for_a_dead_store_from_two_seconds_after_its_death() -> Result<
         let leader_zones = scene.world.zone_of(VICTIM).filter(|_| wish == "zone").map(|zone| vec![zone]);
         let is_balancing = Some(wish == "balance");
         let settings = ChangeSettings { leader_zones, is_balancing, ..ChangeSettings::default() };
-        ask_placement(&mut scene, ASKED, settings)?.expect("the settings are valid");
+        call_placement(&mut scene, ASKED, settings)?.expect("the settings are valid");
         pass(&mut scene, Duration::from_secs(3))?;
         let victim = id_of(&scene, VICTIM);
         let transfer_count = count_transfers_to(&mut scene, victim)?;
@@ -59,7 +59,7 @@ fn no_write_waits_for_a_dead_store_from_two_seconds_after_its_death() -> Result<
         pass(&mut scene, Duration::from_secs(2))?;
         if wish == "scatter" {
             let request = ScatterRequest { region_ids: scene.world.client_regions(), group: String::new() };
-            ask_placement(&mut scene, ASKED, request)?.expect("the regions exist");
+            call_placement(&mut scene, ASKED, request)?.expect("the regions exist");
         }
         while scene.world.now() < end {
             let longest = longest_write(&mut scene)?;
@@ -84,7 +84,7 @@ fn an_operator_is_told_that_the_next_leader_is_suspected() -> Result<(), Violati
     let victim = id_of(&scene, VICTIM);
     scene.world.crash(VICTIM, DOWN);
     pass(&mut scene, Duration::from_secs(2))?;
-    let refusal = ask_placement(
+    let refusal = call_placement(
         &mut scene,
         ASKED,
         ChangeRequest::new(RegionId::FIRST, RegionChange::TransferLeader(victim)),

@@ -89,7 +89,7 @@ fn leadership_leaves_and_returns_while_placement_answers() -> Result<(), Violati
                 let goal = Goal::Leader(store.ident().store_id);
                 let transfer =
                     CallBody::Admin(RegionId::FIRST, AdminAction::Goal { goal, epoch: None, change_id: 0 });
-                scene.ask(host, transfer, Duration::from_millis(500))?;
+                scene.call(host, transfer, Duration::from_millis(500))?;
             }
             pass(scene, Duration::from_millis(60))?;
         }

@@ -37,7 +37,7 @@ fn restart(scene: &mut Scene, host: HostId, binary: ClusterVersion) -> Result<()
 }
 
 fn finalize(scene: &mut Scene) -> Result<placement::Result<()>, Violation> {
-    ask_placement(scene, HostId(0), FinalizeUpgrade { version: NEW, author: String::new() })
+    call_placement(scene, HostId(0), FinalizeUpgrade { version: NEW, author: String::new() })
 }
 
 #[track_caller]
@@ -110,12 +110,12 @@ fn an_old_binary_does_not_join_and_the_checks_find_one_that_does() -> Result<(),
     // The address is free when placement has missed the store.
     pass(&mut scene, 15 * SECOND)?;
     let record = scene.world.applicant(LAST);
-    let refusal = ask_placement(&mut scene, HostId(0), RegisterStore { record: record.clone() })?
+    let refusal = call_placement(&mut scene, HostId(0), RegisterStore { record: record.clone() })?
         .expect_err("it is too old");
     assert!(refusal.to_string().contains(&format!("the cluster needs version {NEW}")), "{refusal}");
 
     let unchecked = StoreRecord { cluster_version_max: NEW, ..record };
-    let given = ask_placement(&mut scene, HostId(0), RegisterStore { record: unchecked })?
+    let given = call_placement(&mut scene, HostId(0), RegisterStore { record: unchecked })?
         .expect("it claims the new version");
     scene.world.bootstrap(LAST, Origin::Join(given.settings.cluster_id, given.store_id, OLD), given.stores);
     assert_early(pass(&mut scene, SECOND));

@@ -7,7 +7,7 @@ use sim::world::{Alarm, AnswerBody, CallBody, HostId, Step, network::Site};
 use store::RequestContext;
 use types::{Command, Pair, Query, RegionId};
 
-use super::{ASKER, many::Many};
+use super::{CALLER, many::Many};
 
 const REGION_COUNT: usize = 10_000;
 
@@ -40,7 +40,7 @@ impl Many {
         let (before, mut done_count) = (self.cluster.world.counters().region_messages, 0);
         for (host, region) in regions.iter().chain(&regions) {
             let context = RequestContext { region_id: region.id, ..RequestContext::default() };
-            self.cluster.world.call(ASKER, *host, request(context, region.range.start_key.clone()));
+            self.cluster.world.call(CALLER, *host, request(context, region.range.start_key.clone()));
             done_count += self.count_answers(interval.div_f64(count as f64));
         }
         assert_eq!(done_count + self.count_answers(AFTERMATH), 2 * count);
@@ -54,7 +54,7 @@ impl Many {
         let mut count = 0;
         while let Some(step) = self.cluster.step(end) {
             if let Step::Answer(answer) = step
-                && answer.to == ASKER
+                && answer.to == CALLER
             {
                 assert!(
                     matches!(answer.body, AnswerBody::Written(Ok(_)) | AnswerBody::Read(Ok(_))),

@@ -67,11 +67,11 @@ impl Many {
             self.cluster.pass(Duration::from_secs(5));
             let call =
                 ChangeSettings { voter_count: host_count.try_into().ok(), ..ChangeSettings::default() };
-            self.cluster.ask(HostId(0), CallBody::Placement(call.into()));
+            self.cluster.call(HostId(0), CallBody::Placement(call.into()));
         }
         self.cluster.advance(Duration::from_secs(20), is_bootstrapped);
         let call = ChangeSettings { is_balancing: Some(false), ..ChangeSettings::default() };
-        self.cluster.ask(HostId(0), CallBody::Placement(call.into()));
+        self.cluster.call(HostId(0), CallBody::Placement(call.into()));
         self.lead_from_first_host(RegionId::PLACEMENT);
         self.lead_from_first_host(RegionId::FIRST);
         self.regions = BTreeSet::from([RegionId::PLACEMENT, RegionId::FIRST]);
@@ -84,7 +84,7 @@ impl Many {
         }
         let store = self.cluster.world.store(HostId(0)).expect("it runs").ident().store_id;
         let action = AdminAction::Goal { goal: Goal::Leader(store), epoch: None, change_id: 0 };
-        self.cluster.ask(leader, CallBody::Admin(region_id, action));
+        self.cluster.call(leader, CallBody::Admin(region_id, action));
         self.cluster.advance(Duration::from_secs(2), |world| {
             world.leader_of(region_id).is_some_and(|(leader, _)| leader == HostId(0))
         });
@@ -103,7 +103,7 @@ impl Many {
             let children_max = SPLIT_CHILDREN.min(SPLIT_KEYS_BYTES / self.key_bytes);
             let children_count = children_max.min(count + 2 - self.regions.len());
             let call = AllocateIds { count: 4 * children_count as u64 + 1 };
-            let body = self.cluster.ask(HostId(0), CallBody::Placement(call.into()));
+            let body = self.cluster.call(HostId(0), CallBody::Placement(call.into()));
             let AnswerBody::Placement(Ok(Answer::Leader(LeaderAnswer::AllocateIds(first_id)))) = body else {
                 panic!("no ids: {body:?}")
             };
@@ -122,7 +122,7 @@ impl Many {
             let leader_stores = vec![status.peer.store_id];
             let split = Split { change_id, epoch: region.epoch, leader_stores, children };
             let next = split.children.last().expect("there are some").region_id;
-            let body = self.cluster.ask(HostId(0), CallBody::Admin(parent, AdminAction::Split(split)));
+            let body = self.cluster.call(HostId(0), CallBody::Admin(parent, AdminAction::Split(split)));
             assert_eq!(body, AnswerBody::Admin(Ok(())));
             parent = next;
         }
@@ -252,7 +252,7 @@ fn a_new_placement_leader_reads_many_pages_of_rows() {
     let end = many.cluster.world.now() + Duration::from_secs(10);
     let allocate = || CallBody::Placement(AllocateIds { count: 1 }.into());
     while !matches!(
-        many.cluster.ask(HostId(1), allocate()),
+        many.cluster.call(HostId(1), allocate()),
         AnswerBody::Placement(Ok(Answer::Leader(LeaderAnswer::AllocateIds(_))))
     ) {
         assert!(many.cluster.world.now() < end, "no ids ten seconds after placement has lost its leader");

@@ -15,7 +15,7 @@ use sim::{
 };
 use types::RegionId;
 
-const ASKER: Site = Site::Client(0);
+const CALLER: Site = Site::Client(0);
 
 /// The interval of the checks for leaders, and so the greatest error of the measured times.
 const LOOK_INTERVAL: Duration = Duration::from_millis(10);
@@ -38,8 +38,8 @@ impl Cluster {
     }
 
     /// Sends a call, and waits for the answer.
-    fn ask(&mut self, host: HostId, body: CallBody) -> AnswerBody {
-        let call = self.world.call(ASKER, host, body);
+    fn call(&mut self, host: HostId, body: CallBody) -> AnswerBody {
+        let call = self.world.call(CALLER, host, body);
         let end = self.world.now() + Duration::from_secs(10);
         loop {
             match self.step(end) {

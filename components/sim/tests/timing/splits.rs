@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use placement::{Ask, ChangeSettings, SplitRequest};
+use placement::{ChangeSettings, PlacementRequest, SplitRequest};
 use sim::world::{AnswerBody, CallBody, HostId, Moment, Rng};
 use types::{Region, RegionId};
 
@@ -16,27 +16,27 @@ const SPLIT_COUNT: usize = 300;
 /// one another.
 const ANSWERED_WITHIN: Duration = Duration::from_millis(40);
 
-struct Asker {
+struct Caller {
     cluster: Cluster,
     rng: Rng,
 }
 
-impl Asker {
-    fn new(seed: u64) -> Asker {
+impl Caller {
+    fn new(seed: u64) -> Caller {
         let mut cluster = Cluster::new(seed, 3, store::Config::default());
         let end = cluster.world.now() + Duration::from_secs(20);
         while cluster.world.stores().len() < 3 || !is_bootstrapped(&cluster.world) {
             cluster.step(end).expect("the cluster is bootstrapped in time");
         }
-        let mut asker = Asker { cluster, rng: Rng::new(seed, "asker") };
-        asker.ask(ChangeSettings { is_balancing: Some(false), ..ChangeSettings::default() });
-        asker
+        let mut caller = Caller { cluster, rng: Rng::new(seed, "asker") };
+        caller.call(ChangeSettings { is_balancing: Some(false), ..ChangeSettings::default() });
+        caller
     }
 
     /// Sends a call to some store, and waits for the answer.
-    fn ask<C: Ask>(&mut self, call: C) -> C::Answer {
+    fn call<C: PlacementRequest>(&mut self, call: C) -> C::Answer {
         let host = HostId(self.rng.place(3));
-        let body = self.cluster.ask(host, CallBody::Placement(call.into()));
+        let body = self.cluster.call(host, CallBody::Placement(call.into()));
         let AnswerBody::Placement(Ok(answer)) = body else { panic!("{body:?}") };
         C::unwrap(answer).expect("it is the answer to this")
     }
@@ -44,7 +44,7 @@ impl Asker {
     /// Splits a region. Returns the parts and the time that it took.
     fn split(&mut self, region_id: RegionId, at: Bytes) -> (Vec<Region>, Duration) {
         let asked: Moment = self.cluster.world.now();
-        let regions = self.ask(SplitRequest::new(region_id, vec![at])).regions;
+        let regions = self.call(SplitRequest::new(region_id, vec![at])).regions;
         assert_eq!(regions.len(), 2);
         (regions, self.cluster.world.now().since(asked))
     }
@@ -59,9 +59,9 @@ fn check(mut took: Vec<Duration>) {
 
 #[test]
 fn a_region_that_is_split_again_and_again_is_split_at_once() {
-    let mut asker = Asker::new(3);
+    let mut caller = Caller::new(3);
     let took = (0..SPLIT_COUNT).rev().map(|at| {
-        let (_, took) = asker.split(RegionId::FIRST, Bytes::from(format!("k{at:04}")));
+        let (_, took) = caller.split(RegionId::FIRST, Bytes::from(format!("k{at:04}")));
         took
     });
     check(took.collect());
@@ -69,10 +69,10 @@ fn a_region_that_is_split_again_and_again_is_split_at_once() {
 
 #[test]
 fn a_region_that_a_split_has_made_is_split_at_once() {
-    let mut asker = Asker::new(4);
+    let mut caller = Caller::new(4);
     let mut last = RegionId::FIRST;
     let took = (0..SPLIT_COUNT).map(|at| {
-        let (regions, took) = asker.split(last, Bytes::from(format!("k{at:04}")));
+        let (regions, took) = caller.split(last, Bytes::from(format!("k{at:04}")));
         last = regions[1].id;
         took
     });

@@ -99,10 +99,10 @@ impl Effects {
             self.unfinished.push(unfinished::rest_of(region_id, owner, &command, rest.clone(), responder));
             return None;
         }
-        let TxnCommand::LockKeys(ask) = &command else { return Some(responder) };
-        let start_ts = ask.start_ts;
+        let TxnCommand::LockKeys(request) = &command else { return Some(responder) };
+        let start_ts = request.start_ts;
         let (attempt, responder) = match outcome.first_error() {
-            Some(KeyError::Locked(lock)) if !ask.wait.is_zero() => (
+            Some(KeyError::Locked(lock)) if !request.wait.is_zero() => (
                 Attempt::Waits(
                     lock.key.clone(),
                     Box::new(unfinished::again(region_id, owner, command, responder)),
@@ -110,7 +110,7 @@ impl Effects {
                 None,
             ),
             Some(KeyError::Conflict(conflict)) => {
-                (Attempt::Conflicts(conflict.key.clone(), ask.for_update_ts), Some(responder))
+                (Attempt::Conflicts(conflict.key.clone(), request.for_update_ts), Some(responder))
             }
             Some(_) | None => (Attempt::Ended, Some(responder)),
         };

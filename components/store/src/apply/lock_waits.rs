@@ -100,7 +100,8 @@ impl Waits {
             .expect("only requests for locks wait");
         // A prewrite waits only for a key that is kept free. Its client deals with a lock itself.
         let of_prewrite = (if holder.is_none() { PLACE_KEPT_FOR } else { Duration::ZERO }, true);
-        let (wait_max, is_first) = ask_of(&mut admitted).map_or(of_prewrite, |ask| (ask.wait, ask.is_first));
+        let (wait_max, is_first) =
+            lock_request_of(&mut admitted).map_or(of_prewrite, |request| (request.wait, request.is_first));
         let deadline = now + wait_max.min(LOCK_WAIT_MAX);
         if holder == Some(start_ts) || wait_max.is_zero() {
             return propose(now, deadline, admitted, shared);
@@ -135,7 +136,7 @@ impl Waits {
                 && !kv::txn::is_locked(&*shared.kv, &place.1).unwrap_or(false)
                 && let Some((deadline, mut waiter)) = self.remove(&place, shared)
             {
-                if ask_of(&mut waiter.admitted).is_some() {
+                if lock_request_of(&mut waiter.admitted).is_some() {
                     self.keep(now, region_id, place.1, place.2, shared);
                 }
                 propose(now, deadline, waiter.admitted, shared);
@@ -162,7 +163,7 @@ impl Waits {
             let holder = reported.expect("placement answers only for a wait that it knows").holder;
             let (result, is_forced) = (
                 Err(KeyError::Deadlock { key: place.1.clone(), holder }),
-                ask_of(&mut admitted).is_some_and(|ask| ask.is_forced),
+                lock_request_of(&mut admitted).is_some_and(|request| request.is_forced),
             );
             admitted.proposal.responder.reply(Ok(TxnOutcome::Locking(Locking {
                 result,
@@ -237,7 +238,7 @@ impl Waits {
 }
 
 fn propose(now: Instant, deadline: Instant, mut admitted: Admitted, shared: &Shared) {
-    ask_of(&mut admitted).into_iter().for_each(|ask| ask.wait = deadline.since(now));
+    lock_request_of(&mut admitted).into_iter().for_each(|request| request.wait = deadline.since(now));
     shared.router.send_raft(
         admitted.proposal.context.region_id,
         RaftMail::Propose(vec![Admitted { arrived: now, ..admitted }]),
@@ -245,7 +246,7 @@ fn propose(now: Instant, deadline: Instant, mut admitted: Admitted, shared: &Sha
 }
 
 /// Returns the request for pessimistic locks; `None` for a prewrite.
-fn ask_of(admitted: &mut Admitted) -> Option<&mut LockKeys> {
+fn lock_request_of(admitted: &mut Admitted) -> Option<&mut LockKeys> {
     let Command::Txn(command) = &mut admitted.proposal.request.command else { return None };
-    if let TxnCommand::LockKeys(ask) = &mut **command { Some(ask) } else { None }
+    if let TxnCommand::LockKeys(request) = &mut **command { Some(request) } else { None }
 }

@@ -252,7 +252,7 @@ impl Store {
             }
             let Some(payload) = ledger.copy(Account::Received, &entry.payload, Entry::OVERHEAD_BYTES) else {
                 metrics::counter!(telemetry::names::RAFT_MESSAGES_REFUSED, "reason" => "busy").increment(1);
-                if ledger.ask_relief() {
+                if ledger.request_relief() {
                     self.inner.router.broadcast_raft(|| RaftMail::Relieve);
                 }
                 // The rest is a valid append: a leader may send any number of entries.

@@ -217,7 +217,7 @@ impl Liveness {
         }
         outbox.send(&*self.transport);
         for (pulse, mailbox) in self.pulses.iter_mut().zip(&self.shared.router.raft) {
-            pulse.ask(now).into_iter().for_each(|number| mailbox.send(RaftMail::Pulse(number)));
+            pulse.request(now).into_iter().for_each(|number| mailbox.send(RaftMail::Pulse(number)));
         }
     }
 

@@ -23,7 +23,7 @@ impl Pulse {
 
     /// Returns the number of the next question, if it is time for one. Only one question waits at a time, so that an
     /// actor that hangs does not find thousands of them later.
-    pub(super) fn ask(&mut self, now: Instant) -> Option<u64> {
+    pub(super) fn request(&mut self, now: Instant) -> Option<u64> {
         let is_due = self.answered_number == self.asked_number && now.since(self.asked_at) >= PULSE_INTERVAL;
         is_due.then(|| {
             self.asked_number += 1;

@@ -61,13 +61,13 @@ impl TimestampWaits {
                 .reply(Err(Error::busy("too many writes wait for a timestamp of placement")));
         } else {
             self.later.push((admitted, need));
-            self.ask(worker_at, shared);
+            self.request(worker_at, shared);
         }
         None
     }
 
     /// Asks for a timestamp, if writes wait for one and no question is open.
-    fn ask(&mut self, worker_at: usize, shared: &Shared) {
+    fn request(&mut self, worker_at: usize, shared: &Shared) {
         if self.asked.is_empty() && !self.later.is_empty() {
             self.asked = std::mem::take(&mut self.later);
             let mailbox = Arc::clone(&shared.router.raft[worker_at]);
@@ -98,6 +98,6 @@ impl RaftWorker {
                 Err(error) => admitted.proposal.responder.reply(Err(error)),
             }
         }
-        self.timestamp_waits.ask(self.at, &self.shared);
+        self.timestamp_waits.request(self.at, &self.shared);
     }
 }

@@ -101,7 +101,7 @@ impl Txns {
     pub(crate) fn find_awaited_key(&self, region_id: RegionId, command: &TxnCommand) -> Option<Bytes> {
         let start_ts = command
             .locking_ts()
-            .filter(|_| !matches!(command, TxnCommand::LockKeys(ask) if ask.wait.is_zero()))?;
+            .filter(|_| !matches!(command, TxnCommand::LockKeys(request) if request.wait.is_zero()))?;
         let waits = Some(self.waits.lock()).filter(|waits| !waits.is_empty())?;
         let place = |key: &Bytes, ts| (region_id, key.clone(), ts, 0);
         command

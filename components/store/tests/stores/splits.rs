@@ -297,7 +297,7 @@ fn a_peer_that_is_born_keeps_what_it_has_promised_before() {
     let child = cluster.status(FIRST, CHILD).and_then(|status| status.region).expect("it leads");
     let find = |store| child.find_peer_on(store).expect("it has a peer");
     let (from, to) = (find(StoreId(1_001)), find(fourth));
-    let ask = |is_pre_vote| {
+    let call = |is_pre_vote| {
         let last = child_last();
         let body = MessageBody::VoteRequest {
             is_pre_vote,
@@ -320,7 +320,7 @@ fn a_peer_that_is_born_keeps_what_it_has_promised_before() {
     };
     cluster.sent.clear();
     for is_pre_vote in [true, false] {
-        cluster.receive(fourth, StoreId(1_001), ask(is_pre_vote));
+        cluster.receive(fourth, StoreId(1_001), call(is_pre_vote));
     }
     let granted = cluster.sent.iter().filter(|(_, message)| {
         let StoreMessage::Raft(envelope) = message else { return false };
@@ -331,7 +331,7 @@ fn a_peer_that_is_born_keeps_what_it_has_promised_before() {
     // After the promise has ended, the peer votes.
     cluster.advance(Duration::from_millis(500));
     cluster.sent.clear();
-    cluster.receive(fourth, StoreId(1_001), ask(false));
+    cluster.receive(fourth, StoreId(1_001), call(false));
     let granted = cluster.sent.iter().any(|(_, message)| {
         matches!(message, StoreMessage::Raft(envelope) if matches!(envelope.message.body, MessageBody::VoteResponse { is_granted: true, .. }))
     });

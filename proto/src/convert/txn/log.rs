@@ -52,7 +52,7 @@ macro_rules! steps {
         impl From<TxnCommand> for wire::Txn {
             fn from(command: TxnCommand) -> wire::Txn {
                 let step = match command {
-                    $(TxnCommand::$step(ask) => Step::$step(ask.into()),)*
+                    $(TxnCommand::$step(request) => Step::$step(request.into()),)*
                     TxnCommand::DeleteRange(range) => Step::DeleteRange(range.into()),
                 };
                 wire::Txn { step: Some(step) }
@@ -64,7 +64,7 @@ macro_rules! steps {
 
             fn try_from(command: wire::Txn) -> Result<TxnCommand> {
                 Ok(match required(command.step, "Txn", "a known step")? {
-                    $(Step::$step(ask) => TxnCommand::$step(ask.try_into()?),)*
+                    $(Step::$step(request) => TxnCommand::$step(request.try_into()?),)*
                     Step::DeleteRange(range) => TxnCommand::DeleteRange(range.into()),
                 })
             }

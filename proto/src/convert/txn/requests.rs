@@ -120,23 +120,27 @@ requests! {
 #[must_use]
 pub fn txn_request(command: TxnCommand, context: Option<wire::Context>) -> Option<Cmd> {
     Some(match command {
-        TxnCommand::Prewrite(ask) => {
-            Cmd::Prewrite(Box::new(wire::PrewriteRequest { context, ..prewrite_request(ask) }))
+        TxnCommand::Prewrite(request) => {
+            Cmd::Prewrite(Box::new(wire::PrewriteRequest { context, ..prewrite_request(request) }))
         }
-        TxnCommand::LockKeys(ask) => {
-            Cmd::PessimisticLock(Box::new(wire::PessimisticLockRequest { context, ..lock_request(ask) }))
+        TxnCommand::LockKeys(request) => {
+            Cmd::PessimisticLock(Box::new(wire::PessimisticLockRequest { context, ..lock_request(request) }))
         }
-        TxnCommand::Commit(ask) => Cmd::Commit(wire::CommitRequest { context, ..ask.into() }),
-        TxnCommand::Rollback(ask) => Cmd::BatchRollback(wire::BatchRollbackRequest { context, ..ask.into() }),
-        TxnCommand::Unlock(ask) => {
-            Cmd::PessimisticRollback(wire::PessimisticRollbackRequest { context, ..ask.into() })
+        TxnCommand::Commit(request) => Cmd::Commit(wire::CommitRequest { context, ..request.into() }),
+        TxnCommand::Rollback(request) => {
+            Cmd::BatchRollback(wire::BatchRollbackRequest { context, ..request.into() })
         }
-        TxnCommand::Heartbeat(ask) => Cmd::TxnHeartBeat(wire::TxnHeartBeatRequest { context, ..ask.into() }),
-        TxnCommand::CheckStatus(ask) => {
-            Cmd::CheckTxnStatus(wire::CheckTxnStatusRequest { context, ..ask.into() })
+        TxnCommand::Unlock(request) => {
+            Cmd::PessimisticRollback(wire::PessimisticRollbackRequest { context, ..request.into() })
         }
-        TxnCommand::CheckSecondaries(ask) => {
-            Cmd::CheckSecondaryLocks(wire::CheckSecondaryLocksRequest { context, ..ask.into() })
+        TxnCommand::Heartbeat(request) => {
+            Cmd::TxnHeartBeat(wire::TxnHeartBeatRequest { context, ..request.into() })
+        }
+        TxnCommand::CheckStatus(request) => {
+            Cmd::CheckTxnStatus(wire::CheckTxnStatusRequest { context, ..request.into() })
+        }
+        TxnCommand::CheckSecondaries(request) => {
+            Cmd::CheckSecondaryLocks(wire::CheckSecondaryLocksRequest { context, ..request.into() })
         }
         TxnCommand::Resolve(Resolve { targets, fates }) => {
             let (keys, txn_infos) = (targets.into_wire(), fates.into_wire());
@@ -260,25 +264,25 @@ fn prewrite_of(request: wire::PrewriteRequest) -> Result<Prewrite> {
     })
 }
 
-fn prewrite_request(ask: Prewrite) -> wire::PrewriteRequest {
-    let guards = ask
+fn prewrite_request(request: Prewrite) -> wire::PrewriteRequest {
+    let guards = request
         .mutations
         .iter()
-        .filter(|_| !ask.for_update_ts.is_zero())
+        .filter(|_| !request.for_update_ts.is_zero())
         .map(|mutation| number_of(&ACTIONS, mutation.guard));
     wire::PrewriteRequest {
         pessimistic_actions: guards.collect(),
-        mutations: ask.mutations.into_iter().map(wire_mutation).collect(),
-        primary_lock: ask.primary,
-        start_version: ask.start_ts.0,
-        lock_ttl: ask.ttl_ms,
-        txn_size: ask.txn_size,
-        for_update_ts: ask.for_update_ts.0,
-        min_commit_ts: ask.min_commit_ts.0,
-        max_commit_ts: ask.max_commit_ts.0,
-        use_async_commit: ask.is_async,
-        secondaries: ask.secondaries,
-        try_one_pc: ask.is_one_phase,
+        mutations: request.mutations.into_iter().map(wire_mutation).collect(),
+        primary_lock: request.primary,
+        start_version: request.start_ts.0,
+        lock_ttl: request.ttl_ms,
+        txn_size: request.txn_size,
+        for_update_ts: request.for_update_ts.0,
+        min_commit_ts: request.min_commit_ts.0,
+        max_commit_ts: request.max_commit_ts.0,
+        use_async_commit: request.is_async,
+        secondaries: request.secondaries,
+        try_one_pc: request.is_one_phase,
         assertion_level: wire::AssertionLevel::Strict.into(),
         ..wire::PrewriteRequest::default()
     }
@@ -307,22 +311,22 @@ fn lock_keys_of(request: wire::PessimisticLockRequest) -> Result<LockKeys> {
     })
 }
 
-fn lock_request(ask: LockKeys) -> wire::PessimisticLockRequest {
+fn lock_request(request: LockKeys) -> wire::PessimisticLockRequest {
     let lock = |mutation| wire::Mutation { op: wire::Op::PessimisticLock.into(), ..wire_mutation(mutation) };
     wire::PessimisticLockRequest {
         context: None,
-        mutations: ask.mutations.into_iter().map(lock).collect(),
-        primary_lock: ask.primary,
-        start_version: ask.start_ts.0,
-        lock_ttl: ask.ttl_ms,
-        for_update_ts: ask.for_update_ts.0,
-        is_first_lock: ask.is_first,
-        wait_timeout: i64::try_from(ask.wait.as_millis()).ok().filter(|millis| *millis > 0).unwrap_or(-1),
-        return_values: ask.wants_values,
-        min_commit_ts: ask.min_commit_ts.0,
-        check_existence: ask.wants_existence,
-        lock_only_if_exists: ask.skips_absent,
-        wake_up_mode: ask.is_forced.into(),
+        mutations: request.mutations.into_iter().map(lock).collect(),
+        primary_lock: request.primary,
+        start_version: request.start_ts.0,
+        lock_ttl: request.ttl_ms,
+        for_update_ts: request.for_update_ts.0,
+        is_first_lock: request.is_first,
+        wait_timeout: i64::try_from(request.wait.as_millis()).ok().filter(|millis| *millis > 0).unwrap_or(-1),
+        return_values: request.wants_values,
+        min_commit_ts: request.min_commit_ts.0,
+        check_existence: request.wants_existence,
+        lock_only_if_exists: request.skips_absent,
+        wake_up_mode: request.is_forced.into(),
     }
 }
 

@@ -48,7 +48,7 @@ impl Backup {
     }
 
     async fn audited_step(&self, step: CutStep, request: Request<CutRequest>) -> Reported {
-        self.step(step, audited(request, |ask| format!("pin {:016x}", ask.pin_id)).0).await
+        self.step(step, audited(request, |call| format!("pin {:016x}", call.pin_id)).0).await
     }
 }
 
@@ -88,20 +88,20 @@ impl backup_server::Backup for Backup {
     }
 
     async fn get_restores(&self, _: Request<wire::GetRestores>) -> Result<Response<wire::Restores>, Status> {
-        let restores = self.with_owners()?.ask(GetRestores {}).await.map_err(status_of)?;
+        let restores = self.with_owners()?.call(GetRestores {}).await.map_err(status_of)?;
         Ok(Response::new((*restores).into()))
     }
 
     async fn fence(&self, request: Request<FenceRequest>) -> Result<Response<FenceReport>, Status> {
         let (FenceRequest { cluster_id, range, least_owner }, _) =
-            audited(request, |ask| format!("owner {}", ask.least_owner));
+            audited(request, |call| format!("owner {}", call.least_owner));
         let running = self.with_owners()?;
         if cluster_id != running.ident.cluster_id.0 {
             let refusal = types::OtherCluster { meant: cluster_id, own: running.ident.cluster_id.0 };
             return Err(Status::failed_precondition(refusal.to_string()));
         }
         // A fence in the future would keep out every restore until then.
-        if least_owner > running.ask(AllocateTimestamps { count: 1 }).await.map_err(status_of)?.version() {
+        if least_owner > running.call(AllocateTimestamps { count: 1 }).await.map_err(status_of)?.version() {
             return Err(Status::invalid_argument(format!(
                 "owner {least_owner} is no timestamp of this cluster"
             )));

@@ -123,7 +123,8 @@ impl inspect_server::Inspect for Inspect {
         let (request, running) = (request.into_inner(), self.0.started()?);
         let (store, store_id) = (running.store.clone(), running.ident.store_id);
         // Without placement the list is wanted all the more, and the clock gives the ages.
-        if let Ok(Ok(now)) = timeout(GATHER_TIMEOUT / 4, running.ask(AllocateTimestamps { count: 1 })).await {
+        if let Ok(Ok(now)) = timeout(GATHER_TIMEOUT / 4, running.call(AllocateTimestamps { count: 1 })).await
+        {
             store.note_timestamp(now.version());
         }
         let own = read_own(move || locks::own(&store, store_id, request)).await?;

@@ -11,9 +11,9 @@ pub(super) mod settings;
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use placement::{
-    AllocateIds, Ask, CancelOperation, ChangeRequest, ChangeSettings, FinalizeUpgrade, FindRegion,
-    GetAllStores, GetCluster, PinRegions, RegionChange, RegisterStore, Registered, SetStoreState, SplitAt,
-    SplitRequest, VerifyRegion,
+    AllocateIds, CancelOperation, ChangeRequest, ChangeSettings, FinalizeUpgrade, FindRegion, GetAllStores,
+    GetCluster, PinRegions, PlacementRequest, RegionChange, RegisterStore, Registered, SetStoreState,
+    SplitAt, SplitRequest, VerifyRegion,
 };
 use proto::{
     admin::{self, admin_client::AdminClient, admin_server},
@@ -77,7 +77,7 @@ impl Admin {
         if let Some(own) = own_placement_group(running) {
             return Ok(own);
         }
-        let cluster = running.ask(GetCluster).await.map_err(status_of)?;
+        let cluster = running.call(GetCluster).await.map_err(status_of)?;
         let unknown = || Status::unavailable("the leader of the placement group is not known");
         let leader = cluster.placement_leader.ok_or_else(unknown)?;
         let request = forwarded(admin::ClusterStatusRequest::default());
@@ -106,7 +106,7 @@ impl Admin {
             let leader = leader.and_then(|store_id| region.find_peer_on(store_id));
             return Ok(route_of(region, leader));
         }
-        let route = self.ask(FindRegion::ById(region_id)).await?;
+        let route = self.call(FindRegion::ById(region_id)).await?;
         route.ok_or_else(|| Status::not_found(format!("there is no region {region_id}")))
     }
 
@@ -134,8 +134,8 @@ impl Admin {
     }
 
     /// Sends a request to placement and waits for the answer.
-    async fn ask<C: Ask<Answer: Send>>(&self, request: C) -> Result<C::Answer, Status> {
-        self.running()?.ask(request).await.map_err(status_of)
+    async fn call<C: PlacementRequest<Answer: Send>>(&self, request: C) -> Result<C::Answer, Status> {
+        self.running()?.call(request).await.map_err(status_of)
     }
 
     /// Begins or ends the drain of a store, and returns the id of its last drain.
@@ -175,7 +175,7 @@ impl Admin {
             deadline: (terms.deadline_millis > 0).then(|| Duration::from_millis(terms.deadline_millis)),
             ..ChangeRequest::new(RegionId(region_id), change)
         };
-        let operation_id = self.ask(change).await?;
+        let operation_id = self.call(change).await?;
         Ok(Response::new(admin::OperationStarted { operation_id }))
     }
 }
@@ -204,8 +204,9 @@ impl admin_server::Admin for Admin {
         &self,
         request: Request<admin::InitRequest>,
     ) -> Result<Response<admin::InitResponse>, Status> {
-        let (request, _) =
-            audited(request, |ask| format!("the cluster{}", if ask.is_dry_run { " (dry run)" } else { "" }));
+        let (request, _) = audited(request, |call| {
+            format!("the cluster{}", if call.is_dry_run { " (dry run)" } else { "" })
+        });
         let key_mode = match request.keys {
             // Unspecified.
             0 => Some(KeyMode::Raw),
@@ -265,7 +266,7 @@ impl admin_server::Admin for Admin {
         &self,
         request: Request<admin::ListStoresRequest>,
     ) -> Result<Response<admin::ListStoresResponse>, Status> {
-        let stores = self.ask(GetAllStores { has_removed: request.into_inner().has_removed }).await?;
+        let stores = self.call(GetAllStores { has_removed: request.into_inner().has_removed }).await?;
         let stores = stores.into_iter().map(Into::into).collect();
         Ok(Response::new(admin::ListStoresResponse { stores }))
     }
@@ -313,7 +314,7 @@ impl admin_server::Admin for Admin {
         request: Request<admin::TransferLeaderRequest>,
     ) -> Result<Response<admin::OperationStarted>, Status> {
         let (request, caller) =
-            audited(request, |ask| format!("region {} to store {}", ask.region_id, ask.to_store_id));
+            audited(request, |call| format!("region {} to store {}", call.region_id, call.to_store_id));
         let change = RegionChange::TransferLeader(StoreId(request.to_store_id));
         let terms = admin::ChangeTerms { pin: request.pin, ..Default::default() };
         self.change_region(&caller, request.region_id, change, Some(terms)).await
@@ -324,7 +325,7 @@ impl admin_server::Admin for Admin {
         request: Request<admin::AddPeerRequest>,
     ) -> Result<Response<admin::OperationStarted>, Status> {
         let (request, caller) =
-            audited(request, |ask| format!("region {} on store {}", ask.region_id, ask.store_id));
+            audited(request, |call| format!("region {} on store {}", call.region_id, call.store_id));
         let store_id = StoreId(request.store_id);
         let change = match request.is_learner {
             true => RegionChange::AddLearner(store_id),
@@ -338,7 +339,7 @@ impl admin_server::Admin for Admin {
         request: Request<admin::PromoteLearnerRequest>,
     ) -> Result<Response<admin::OperationStarted>, Status> {
         let (request, caller) =
-            audited(request, |ask| format!("region {} on store {}", ask.region_id, ask.store_id));
+            audited(request, |call| format!("region {} on store {}", call.region_id, call.store_id));
         let change = RegionChange::PromoteLearner(StoreId(request.store_id));
         self.change_region(&caller, request.region_id, change, request.terms).await
     }
@@ -348,7 +349,7 @@ impl admin_server::Admin for Admin {
         request: Request<admin::RemovePeerRequest>,
     ) -> Result<Response<admin::OperationStarted>, Status> {
         let (request, caller) =
-            audited(request, |ask| format!("region {} on store {}", ask.region_id, ask.store_id));
+            audited(request, |call| format!("region {} on store {}", call.region_id, call.store_id));
         let change = RegionChange::RemovePeer(StoreId(request.store_id));
         self.change_region(&caller, request.region_id, change, request.terms).await
     }
@@ -358,7 +359,7 @@ impl admin_server::Admin for Admin {
         request: Request<admin::MovePeersRequest>,
     ) -> Result<Response<admin::OperationStarted>, Status> {
         let (request, caller) =
-            audited(request, |ask| format!("region {} to stores {:?}", ask.region_id, ask.store_ids));
+            audited(request, |call| format!("region {} to stores {:?}", call.region_id, call.store_ids));
         let store_ids = request.store_ids.into_iter().map(StoreId).collect();
         self.change_region(&caller, request.region_id, RegionChange::SetStores(store_ids), request.terms)
             .await
@@ -368,7 +369,7 @@ impl admin_server::Admin for Admin {
         &self,
         request: Request<admin::SplitRegionRequest>,
     ) -> Result<Response<admin::SplitRegionResponse>, Status> {
-        let (request, caller) = audited(request, |ask| format!("region {}", ask.region_id));
+        let (request, caller) = audited(request, |call| format!("region {}", call.region_id));
         let (key_mode, pin) = (self.running()?.key_mode, self.pin_time(request.pin)?);
         let at = match (request.split_keys, request.is_at_middle, request.part_count) {
             (keys, false, None) => {
@@ -386,7 +387,7 @@ impl admin_server::Admin for Admin {
             epoch: request.epoch.map(Into::into),
             // The list of operations has only splits with an id.
             change_id: match request.change_id {
-                0 => self.ask(AllocateIds { count: 1 }).await?,
+                0 => self.call(AllocateIds { count: 1 }).await?,
                 id => id,
             },
             ..SplitRequest::new(RegionId(request.region_id), Vec::new())
@@ -402,7 +403,7 @@ impl admin_server::Admin for Admin {
         request: Request<admin::MergeRegionsRequest>,
     ) -> Result<Response<admin::OperationStarted>, Status> {
         let (request, caller) =
-            audited(request, |ask| format!("region {} and region {}", ask.region_id, ask.neighbour_id));
+            audited(request, |call| format!("region {} and region {}", call.region_id, call.neighbour_id));
         self.change_region(
             &caller,
             request.region_id,
@@ -421,9 +422,9 @@ impl admin_server::Admin for Admin {
         PinTime::UntilReleased
             .check(self.running()?.store.cluster_version())
             .map_err(Status::failed_precondition)?;
-        let ask =
+        let call =
             PinRegions::try_from(request).map_err(|error| Status::invalid_argument(error.to_string()))?;
-        self.ask(PinRegions { author: caller.name().to_owned(), ..ask }).await?;
+        self.call(PinRegions { author: caller.name().to_owned(), ..call }).await?;
         Ok(Response::new(wire::PinRegionsResponse {}))
     }
 
@@ -431,7 +432,7 @@ impl admin_server::Admin for Admin {
         &self,
         request: Request<admin::CompactRegionRequest>,
     ) -> Result<Response<admin::CompactRegionResponse>, Status> {
-        let (request, _) = audited(request, |ask| format!("region {}", ask.region_id));
+        let (request, _) = audited(request, |call| format!("region {}", call.region_id));
         let (responder, receiver) = responder();
         self.running()?.store.compact(RegionId(request.region_id), responder);
         let (result, _) = receiver.await.map_err(|_| Status::unavailable("the store is stopping"))?;
@@ -445,18 +446,18 @@ impl admin_server::Admin for Admin {
     ) -> Result<Response<wire::Verification>, Status> {
         let wire::VerifyRegion { region_id, since_millis } = request.into_inner();
         let request = VerifyRegion { region_id: RegionId(region_id), since: WallTime(since_millis) };
-        Ok(Response::new(self.ask(request).await?.into()))
+        Ok(Response::new(self.call(request).await?.into()))
     }
 
     async fn reclaim(
         &self,
         request: Request<admin::ReclaimRequest>,
     ) -> Result<Response<admin::ReclaimResponse>, Status> {
-        let (request, _) = audited(request, |ask| {
+        let (request, _) = audited(request, |call| {
             format!(
                 "store {}{}",
-                ask.store_id,
-                if ask.compacts && ask.empties_trash { " with its trash" } else { "" }
+                call.store_id,
+                if call.compacts && call.empties_trash { " with its trash" } else { "" }
             )
         });
         if request.compacts {
@@ -472,7 +473,7 @@ impl admin_server::Admin for Admin {
         request: Request<wire::AllocateIds>,
     ) -> Result<Response<wire::AllocateIdsResponse>, Status> {
         let count = request.into_inner().count;
-        let first_id = self.ask(AllocateIds { count }).await?;
+        let first_id = self.call(AllocateIds { count }).await?;
         Ok(Response::new(wire::AllocateIdsResponse { first_id, count }))
     }
 
@@ -496,7 +497,7 @@ impl admin_server::Admin for Admin {
             self.state.operations.lock().cancel_drain(&running.store);
             Ok(0)
         } else {
-            let id = self.ask(AllocateIds { count: 1 }).await;
+            let id = self.call(AllocateIds { count: 1 }).await;
             id.map(|id| self.state.operations.lock().begin_drain(&running.store, caller.name(), id))
         };
         // A store must be able to shed its leaders while placement is down.
@@ -510,9 +511,9 @@ impl admin_server::Admin for Admin {
         &self,
         request: Request<admin::ForgetStoreRequest>,
     ) -> Result<Response<admin::ForgetStoreResponse>, Status> {
-        let (request, caller) = audited(request, |ask| format!("store {}", ask.store_id));
+        let (request, caller) = audited(request, |call| format!("store {}", call.store_id));
         let store_id = StoreId(request.store_id);
-        self.ask(SetStoreState { store_id, state: StoreState::Removed, author: caller.name().to_owned() })
+        self.call(SetStoreState { store_id, state: StoreState::Removed, author: caller.name().to_owned() })
             .await?;
         Ok(Response::new(admin::ForgetStoreResponse {}))
     }
@@ -521,7 +522,7 @@ impl admin_server::Admin for Admin {
         &self,
         request: Request<admin::IntroduceRequest>,
     ) -> Result<Response<admin::IntroduceResponse>, Status> {
-        let (request, _) = audited(request, |ask| format!("{} addresses", ask.addresses.len()));
+        let (request, _) = audited(request, |call| format!("{} addresses", call.addresses.len()));
         if request.addresses.len() > INTRODUCED_MAX {
             return Err(Status::invalid_argument(format!(
                 "name at most {INTRODUCED_MAX} addresses at a time"
@@ -534,9 +535,9 @@ impl admin_server::Admin for Admin {
         &self,
         request: Request<admin::SetBalancingRequest>,
     ) -> Result<Response<admin::SetBalancingResponse>, Status> {
-        let (request, caller) = audited(request, |ask| format!("balancing = {}", ask.is_balancing));
+        let (request, caller) = audited(request, |call| format!("balancing = {}", call.is_balancing));
         let is_balancing = Some(request.is_balancing);
-        self.ask(ChangeSettings {
+        self.call(ChangeSettings {
             is_balancing,
             author: caller.name().to_owned(),
             ..ChangeSettings::default()
@@ -550,7 +551,7 @@ impl admin_server::Admin for Admin {
         request: Request<wire::ChangeSettings>,
     ) -> Result<Response<admin::ChangeSettingsResponse>, Status> {
         let (request, caller) = audited(request, settings_target);
-        self.ask(settings::checked(&self.state, &caller, request).await?).await?;
+        self.call(settings::checked(&self.state, &caller, request).await?).await?;
         Ok(Response::new(admin::ChangeSettingsResponse {}))
     }
 
@@ -559,7 +560,7 @@ impl admin_server::Admin for Admin {
         request: Request<wire::Rehearse>,
     ) -> Result<Response<wire::RehearseResponse>, Status> {
         let (request, caller) = audited(request, |_| "(dry run)".to_owned());
-        self.ask(settings::rehearsal(&self.state, &caller, request).await?).await?;
+        self.call(settings::rehearsal(&self.state, &caller, request).await?).await?;
         Ok(Response::new(wire::RehearseResponse {}))
     }
 
@@ -567,7 +568,7 @@ impl admin_server::Admin for Admin {
         &self,
         request: Request<wire::FinalizeUpgrade>,
     ) -> Result<Response<wire::FinalizeUpgradeResponse>, Status> {
-        let (request, caller) = audited(request, |ask| format!("version {}", ask.version));
+        let (request, caller) = audited(request, |call| format!("version {}", call.version));
         let version = ClusterVersion(request.version);
         if !version.is_known() {
             let (first, latest) = (ClusterVersion::FIRST, ClusterVersion::LATEST);
@@ -575,7 +576,7 @@ impl admin_server::Admin for Admin {
                 "this store knows the versions {first} to {latest}, not {version}"
             )));
         }
-        self.ask(FinalizeUpgrade { version, author: caller.name().to_owned() }).await?;
+        self.call(FinalizeUpgrade { version, author: caller.name().to_owned() }).await?;
         Ok(Response::new(wire::FinalizeUpgradeResponse {}))
     }
 
@@ -599,11 +600,11 @@ impl admin_server::Admin for Admin {
         &self,
         request: Request<admin::CancelOperationRequest>,
     ) -> Result<Response<admin::CancelOperationResponse>, Status> {
-        let (request, caller) = audited(request, |ask| format!("operation {}", ask.operation_id));
+        let (request, caller) = audited(request, |call| format!("operation {}", call.operation_id));
         let (running, operation_id) = (self.running()?, request.operation_id);
         match drains::find_store(running, operation_id).await.map_err(status_of)? {
             Some(store_id) => drop(self.set_store_state(&caller, store_id, StoreState::Up).await?),
-            None => self.ask(CancelOperation { operation_id }).await?,
+            None => self.call(CancelOperation { operation_id }).await?,
         }
         Ok(Response::new(admin::CancelOperationResponse {}))
     }
@@ -612,8 +613,8 @@ impl admin_server::Admin for Admin {
         &self,
         request: Request<wire::RegisterStore>,
     ) -> Result<Response<wire::RegisterStoreResponse>, Status> {
-        let (request, caller) = audited(request, |ask| {
-            ask.store.iter().map(|row| format!("the store at {}", row.address)).collect()
+        let (request, caller) = audited(request, |call| {
+            call.store.iter().map(|row| format!("the store at {}", row.address)).collect()
         });
         let row = request.store.ok_or_else(|| Status::invalid_argument("no store is named"))?;
         let record =
@@ -624,7 +625,7 @@ impl admin_server::Admin for Admin {
             ..record
         };
         self.call_back(&record).await?;
-        let Registered { store_id, settings, stores } = self.ask(RegisterStore { record }).await?;
+        let Registered { store_id, settings, stores } = self.call(RegisterStore { record }).await?;
         Ok(Response::new(wire::RegisterStoreResponse {
             store_id: store_id.0,
             settings: Some(settings.into()),

@@ -84,12 +84,12 @@ impl Recovery {
             Step::Order { stage, orders } => (stage, orders),
             Step::Found(regions) => {
                 let first_id =
-                    running.ask(AllocateIds { count: regions.id_count() }).await.map_err(unavailable)?;
+                    running.call(AllocateIds { count: regions.id_count() }).await.map_err(unavailable)?;
                 ("empty regions begin over the lost keys".to_owned(), vec![regions.into_order(first_id)])
             }
             Step::Retire(stores) => {
                 for store_id in stores {
-                    running.ask(RetireLostStore { store_id }).await.map_err(unavailable)?;
+                    running.call(RetireLostStore { store_id }).await.map_err(unavailable)?;
                 }
                 return Ok(None);
             }
@@ -175,7 +175,7 @@ impl recovery_server::Recovery for Recovery {
         if let RecoveryOrder::Register(records) = order {
             for record in records {
                 // The next survey shows the result, and the order comes again.
-                if let Err(error) = running.ask(RegisterStore { record }).await {
+                if let Err(error) = running.call(RegisterStore { record }).await {
                     tracing::info!(%error, "a survivor is not registered yet");
                 }
             }
@@ -187,7 +187,7 @@ impl recovery_server::Recovery for Recovery {
 }
 
 async fn survey_placement(running: &Running) -> placement::Result<PlacementSurvey> {
-    let stores = running.ask(GetAllStores { has_removed: true }).await?;
+    let stores = running.call(GetAllStores { has_removed: true }).await?;
     let mut regions = Vec::new();
     visit_regions(running, |route| regions.push(route.region.clone())).await?;
     Ok(PlacementSurvey { stores: stores.iter().map(|store| store.record.id).collect(), regions })

@@ -69,10 +69,10 @@ pub(crate) async fn checked(
 pub(crate) async fn rehearsal(
     state: &State,
     caller: &Caller,
-    ask: wire::Rehearse,
+    request: wire::Rehearse,
 ) -> Result<Rehearse, Status> {
-    if let Some(wire::rehearse::Change::ChangeSettings(change)) = ask.change {
+    if let Some(wire::rehearse::Change::ChangeSettings(change)) = request.change {
         return Ok(Rehearse::ChangeSettings(checked(state, caller, change).await?));
     }
-    Rehearse::try_from(ask).map_err(|error| Status::invalid_argument(error.to_string()))
+    Rehearse::try_from(request).map_err(|error| Status::invalid_argument(error.to_string()))
 }

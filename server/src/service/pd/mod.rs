@@ -64,7 +64,7 @@ impl Pd {
         find: FindRegion,
     ) -> Result<Response<pdpb::GetRegionResponse>, Status> {
         let running = self.running(header)?;
-        let route = running.ask(find).await.map_err(status_of)?;
+        let route = running.call(find).await.map_err(status_of)?;
         Ok(Response::new(region_response(self::header(running.ident.cluster_id), route)))
     }
 }
@@ -89,7 +89,7 @@ impl pd_server::Pd for Pd {
     ) -> Result<Response<pdpb::GetMembersResponse>, Status> {
         let caller = Caller::of(&request);
         let running = self.running(request.into_inner().header.as_ref())?;
-        let cluster = running.ask(GetCluster).await.map_err(status_of)?;
+        let cluster = running.call(GetCluster).await.map_err(status_of)?;
         let credentials = &self.state.credentials;
         let reachable = cluster.stores.iter().filter(|record| !record.address.is_empty());
         let members: Vec<_> = reachable.map(|record| member(record, credentials)).collect();
@@ -159,7 +159,7 @@ impl pd_server::Pd for Pd {
         let running = self.running(request.header.as_ref())?;
         let range = KeyRange { start_key: request.start_key, end_key: request.end_key };
         let scan = ScanRegions { ranges: vec![range], limit: limit_of(request.limit) };
-        let routes = running.ask(scan).await.map_err(status_of)?;
+        let routes = running.call(scan).await.map_err(status_of)?;
         let regions: Vec<_> = first_page(routes).into_iter().map(region).collect();
         Ok(Response::new(pdpb::ScanRegionsResponse {
             header: Some(header(running.ident.cluster_id)),
@@ -180,7 +180,7 @@ impl pd_server::Pd for Pd {
         let ranges =
             ranges.map(|range| KeyRange { start_key: range.start_key, end_key: range.end_key }).collect();
         let scan = ScanRegions { ranges, limit: limit_of(request.limit) };
-        let routes = running.ask(scan).await.map_err(status_of)?;
+        let routes = running.call(scan).await.map_err(status_of)?;
         let regions = first_page(routes).into_iter().map(region).collect();
         let header = Some(header(running.ident.cluster_id));
         Ok(Response::new(pdpb::BatchScanRegionsResponse { header, regions }))
@@ -210,7 +210,8 @@ impl pd_server::Pd for Pd {
         let request = request.into_inner();
         let running = self.running(request.header.as_ref())?;
         let cluster_id = running.ident.cluster_id;
-        let found = running.ask(GetStore { store_id: StoreId(request.store_id) }).await.map_err(status_of)?;
+        let found =
+            running.call(GetStore { store_id: StoreId(request.store_id) }).await.map_err(status_of)?;
         Ok(Response::new(match found {
             Some(status) => pdpb::GetStoreResponse {
                 header: Some(header(cluster_id)),
@@ -233,7 +234,7 @@ impl pd_server::Pd for Pd {
         let request = request.into_inner();
         let running = self.running(request.header.as_ref())?;
         let all = GetAllStores { has_removed: !request.exclude_tombstone_stores };
-        let statuses = running.ask(all).await.map_err(status_of)?;
+        let statuses = running.call(all).await.map_err(status_of)?;
         let stores = statuses.into_iter().map(store).collect();
         let header = Some(header(running.ident.cluster_id));
         Ok(Response::new(pdpb::GetAllStoresResponse { header, stores }))
@@ -256,7 +257,7 @@ impl pd_server::Pd for Pd {
         request: Request<pdpb::SplitRegionsRequest>,
     ) -> Result<Response<pdpb::SplitRegionsResponse>, Status> {
         let time = time_of(request.metadata(), SPLIT_TIMEOUT);
-        let (request, _) = audited(request, |ask| format!("the regions at {} keys", ask.split_keys.len()));
+        let (request, _) = audited(request, |call| format!("the regions at {} keys", call.split_keys.len()));
         let running = self.running(request.header.as_ref())?;
         let outcome = divide(running, request.split_keys, request.retry_limit, time).await?;
         Ok(Response::new(pdpb::SplitRegionsResponse {
@@ -271,7 +272,7 @@ impl pd_server::Pd for Pd {
         request: Request<pdpb::ScatterRegionRequest>,
     ) -> Result<Response<pdpb::ScatterRegionResponse>, Status> {
         let time = time_of(request.metadata(), SCATTER_TIMEOUT);
-        let (request, _) = audited(request, |ask| format!("{} regions", ask.regions_id.len().max(1)));
+        let (request, _) = audited(request, |call| format!("{} regions", call.regions_id.len().max(1)));
         let running = self.running(request.header.as_ref())?;
         let cluster_id = running.ident.cluster_id;
         // Older clients name one region.
@@ -296,7 +297,7 @@ impl pd_server::Pd for Pd {
         request: Request<pdpb::SplitAndScatterRegionsRequest>,
     ) -> Result<Response<pdpb::SplitAndScatterRegionsResponse>, Status> {
         let (time, began) = (time_of(request.metadata(), SPLIT_TIMEOUT), Instant::now());
-        let (request, _) = audited(request, |ask| format!("the regions at {} keys", ask.split_keys.len()));
+        let (request, _) = audited(request, |call| format!("the regions at {} keys", call.split_keys.len()));
         let running = self.running(request.header.as_ref())?;
         let split = divide(running, request.split_keys, request.retry_limit, time).await?;
         let regions_id: Vec<u64> = split.born.into_iter().map(|id| id.0).collect();
@@ -324,7 +325,7 @@ impl pd_server::Pd for Pd {
         let running = self.running(request.header.as_ref())?;
         let cluster_id = running.ident.cluster_id;
         let last = ListOperations { region_id: Some(RegionId(request.region_id)) };
-        Ok(Response::new(match running.ask(last).await.map_err(status_of)?.pop() {
+        Ok(Response::new(match running.call(last).await.map_err(status_of)?.pop() {
             Some(status) => operator(header(cluster_id), &status),
             None => {
                 let text = format!("no operator of region {} is known: not found", request.region_id);
@@ -338,9 +339,9 @@ impl pd_server::Pd for Pd {
         &self,
         request: Request<pdpb::GetMinTsRequest>,
     ) -> Result<Response<pdpb::GetMinTsResponse>, Status> {
-        let ask =
+        let call =
             pdpb::TsoRequest { header: request.into_inner().header, count: 1, dc_location: String::new() };
-        let pdpb::TsoResponse { header, timestamp, .. } = give_timestamps(&self.state, &ask).await?;
+        let pdpb::TsoResponse { header, timestamp, .. } = give_timestamps(&self.state, &call).await?;
         Ok(Response::new(pdpb::GetMinTsResponse { header, timestamp }))
     }
 
@@ -435,7 +436,7 @@ impl pd_server::Pd for Pd {
 async fn give_timestamps(state: &State, request: &pdpb::TsoRequest) -> Result<pdpb::TsoResponse, Status> {
     let running = state.started()?;
     check_cluster(running, request.header.as_ref())?;
-    let timestamp = running.ask(AllocateTimestamps { count: request.count }).await.map_err(status_of)?;
+    let timestamp = running.call(AllocateTimestamps { count: request.count }).await.map_err(status_of)?;
     Ok(pdpb::TsoResponse {
         header: Some(header(running.ident.cluster_id)),
         count: request.count,
@@ -460,7 +461,7 @@ async fn query(
             "{count} regions at once: the limit is {REGION_QUERIES_MAX}"
         )));
     }
-    let by_id = |id: &u64| running.ask(FindRegion::ById(RegionId(*id)));
+    let by_id = |id: &u64| running.call(FindRegion::ById(RegionId(*id)));
     let ids = join_all(request.ids.iter().map(by_id)).await;
     let mut found = RoutesById::default();
     for answer in ids {
@@ -472,7 +473,7 @@ async fn query(
     let mut routes: Vec<Option<Region>> = vec![None; wanted.len()];
     let mut open: Vec<usize> = (0..wanted.len()).collect();
     for _ in 0..QUERY_ROUNDS_MAX {
-        let answers = join_all(open.iter().map(|at| running.ask(wanted[*at].clone()))).await;
+        let answers = join_all(open.iter().map(|at| running.call(wanted[*at].clone()))).await;
         for (at, answer) in open.iter().zip(answers) {
             routes[*at] = found.learn(answer)?;
         }

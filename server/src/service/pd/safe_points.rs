@@ -21,17 +21,20 @@ const COLLECTOR: &str = "gc_worker";
 pub(super) async fn change(
     running: &Running,
     caller: &Caller,
-    ask: MoveSafePoints,
+    request: MoveSafePoints,
 ) -> Result<SafePoints, Status> {
     if !running.store.cluster_version().has(Feature::Transactions) || running.key_mode.txn_range().is_none() {
-        return match ask == MoveSafePoints::default() {
+        return match request == MoveSafePoints::default() {
             true => Ok(SafePoints::default()),
             false => Err(Status::failed_precondition(
                 "safe points need a cluster with transactions, at cluster version 2: see `sheaf status`",
             )),
         };
     }
-    running.ask(if caller.is_limited() { MoveSafePoints::default() } else { ask }).await.map_err(status_of)
+    running
+        .call(if caller.is_limited() { MoveSafePoints::default() } else { request })
+        .await
+        .map_err(status_of)
 }
 
 pub(super) async fn advance(running: &Running, caller: &Caller, target: u64) -> Result<SafePoints, Status> {

@@ -32,7 +32,7 @@ async fn carry_out(running: &Running, scattering: &mut Scattering) -> placement:
     let mut event = Event::Continue;
     loop {
         event = match scattering.on(event) {
-            Action::Scatter(request) => Event::Scattered(running.ask(request).await),
+            Action::Scatter(request) => Event::Scattered(running.call(request).await),
             Action::Wait(pause) => {
                 sleep(pause).await;
                 Event::Continue

@@ -35,9 +35,9 @@ async fn carry_out(running: &Running, division: &mut Division) -> placement::Res
     let mut action = division.on(Event::Continue);
     loop {
         action = match action {
-            Action::Scan(range) => division.on(Event::Scanned(running.ask(ScanRegions::of(range)).await)),
+            Action::Scan(range) => division.on(Event::Scanned(running.call(ScanRegions::of(range)).await)),
             Action::Split(requests) => {
-                let asked = stream::iter(requests).map(|request| running.ask(request));
+                let asked = stream::iter(requests).map(|request| running.call(request));
                 let mut answers = asked.buffer_unordered(SPLIT_REQUESTS_AT_ONCE);
                 let mut next = Action::None;
                 while let Some(answer) = answers.next().await {
@@ -65,7 +65,7 @@ async fn carry_out(running: &Running, division: &mut Division) -> placement::Res
 async fn await_regions(running: &Running, regions: Vec<(RegionId, Epoch)>) {
     for (region_id, epoch) in regions {
         let find = FindRegion::Awaited { region_id, epoch: Some(epoch) };
-        if let Err(error) = running.ask(find).await {
+        if let Err(error) = running.call(find).await {
             tracing::debug!(region = %region_id, %error, "the directory does not know the region's new epoch yet");
         }
     }

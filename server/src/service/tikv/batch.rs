@@ -24,7 +24,7 @@ use proto::{
     kvrpcpb::{GetHealthFeedbackResponse, HealthFeedback},
     tikvpb::{
         BatchCommandsEmptyRequest, BatchCommandsEmptyResponse, BatchCommandsResponse,
-        batch_commands_request::request::Cmd as Ask,
+        batch_commands_request::request::Cmd as RequestCmd,
         batch_commands_response::{self, response::Cmd as Reply},
     },
 };
@@ -402,22 +402,22 @@ macro_rules! refusal_of {
 macro_rules! commands {
     ($($method:ident: $kind:ident $request:ident => $response:ident, $text:ident $(, in $arm:ident)?;)*) => {
         impl BatchStream {
-            fn on_request(&self, id: u64, cmd: Option<Ask>, work: &mut Work) {
+            fn on_request(&self, id: u64, cmd: Option<RequestCmd>, work: &mut Work) {
                 match cmd {
-                    $($(Some(Ask::$arm(request)) => self.$kind(id, request, Reply::$arm, work),)?)*
-                    Some(Ask::GetHealthFeedback(_)) => self.answer_health(id),
-                    Some(Ask::Empty(request)) => self.answer_empty(id, &request),
+                    $($(Some(RequestCmd::$arm(request)) => self.$kind(id, request, Reply::$arm, work),)?)*
+                    Some(RequestCmd::GetHealthFeedback(_)) => self.answer_health(id),
+                    Some(RequestCmd::Empty(request)) => self.answer_empty(id, &request),
                     None => self.sink.push(id, None),
                 }
             }
 
             fn on_dropped(&self, id: u64, dropped: Dropped, work: &mut Work) {
                 match dropped.head.blank_request().cmd {
-                    $($(Some(Ask::$arm(_)) => {
+                    $($(Some(RequestCmd::$arm(_)) => {
                         work.count(stringify!($method));
                         self.sink.push(id, Some(Reply::$arm(self.refuse_dropped(dropped))));
                     })?)*
-                    blank @ (Some(Ask::GetHealthFeedback(_) | Ask::Empty(_)) | None) => self.on_request(id, blank, work),
+                    blank @ (Some(RequestCmd::GetHealthFeedback(_) | RequestCmd::Empty(_)) | None) => self.on_request(id, blank, work),
                 }
             }
 
@@ -425,12 +425,12 @@ macro_rules! commands {
             fn shed(&mut self, head: Head, batch: &mut Requests) {
                 let is_light = self.sink.is_light_with(batch.count());
                 match head.blank_request().cmd {
-                    $($(Some(Ask::$arm(_)) => {
+                    $($(Some(RequestCmd::$arm(_)) => {
                         if let Some(error) = refusal_of!($kind)(&self.store, head.region_id, is_light) {
                             self.refuse_all(head, batch, error, stringify!($method), Reply::$arm);
                         }
                     })?)*
-                    Some(Ask::GetHealthFeedback(_) | Ask::Empty(_)) | None => {}
+                    Some(RequestCmd::GetHealthFeedback(_) | RequestCmd::Empty(_)) | None => {}
                 }
             }
         }

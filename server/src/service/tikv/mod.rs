@@ -220,8 +220,8 @@ macro_rules! unary {
             ) -> Result<Response<wire::SplitRegionResponse>, Status> {
                 let (running, gate) = self.running(request.metadata())?;
                 counter!(names::SERVER_REQUESTS, "method" => "split_region").increment(1);
-                let (request, _) = audited(request, |ask| {
-                    format!("region {}", ask.context.as_ref().map_or(0, |context| context.region_id))
+                let (request, _) = audited(request, |call| {
+                    format!("region {}", call.context.as_ref().map_or(0, |context| context.region_id))
                 });
                 split_for_client(running, gate, request).await.map(Response::new)
             }

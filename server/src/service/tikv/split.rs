@@ -45,7 +45,7 @@ pub(crate) async fn split_for_client(
     keys.sort_unstable();
     keys.dedup();
     let request = SplitRequest { epoch: Some(context.epoch), ..SplitRequest::new(context.region_id, keys) };
-    Ok(match running.ask(request).await {
+    Ok(match running.call(request).await {
         Ok(split) => response_of(split.regions),
         Err(error) => refused(refusal_of(running, error, context.region_id)),
     })

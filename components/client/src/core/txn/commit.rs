@@ -43,22 +43,22 @@ impl<C: Cluster> Transaction<C> {
 
     async fn commit_writes(&mut self) -> TxnResult<Timestamp> {
         let start_ts = self.start_ts;
-        let Some(ask) = self.prewrite_of().await? else { return Ok(start_ts) };
-        self.start_heart(&ask.primary);
+        let Some(request) = self.prewrite_of().await? else { return Ok(start_ts) };
+        self.start_heart(&request.primary);
         // From here on the commit or the rollback ends the pessimistic locks.
         self.locking = None;
         let mut keys: Vec<_> = self.mutations.keys().cloned().collect();
-        let result = match self.prewrite(&ask).await {
+        let result = match self.prewrite(&request).await {
             Ok(Prewritten::Committed(commit_ts)) => return Ok(commit_ts),
             Ok(Prewritten::Async(commit_ts)) => Ok(commit_ts),
-            Ok(Prewritten::NotSent(error)) if ask.for_update_ts.is_zero() => return Err(error.into()),
+            Ok(Prewritten::NotSent(error)) if request.for_update_ts.is_zero() => return Err(error.into()),
             Ok(Prewritten::NotSent(error)) => Err(error.into()),
             Ok(Prewritten::Locked) => {
-                let committed = self.commit_primary(&ask.primary).await;
-                keys.retain(|key| committed.is_err() || *key != ask.primary);
+                let committed = self.commit_primary(&request.primary).await;
+                keys.retain(|key| committed.is_err() || *key != request.primary);
                 committed
             }
-            Err(error) => self.settle_prewrite(&ask, keys.clone(), error).await,
+            Err(error) => self.settle_prewrite(&request, keys.clone(), error).await,
         };
         let cleanup = match result {
             Ok(commit_ts) => TxnCommand::Commit(Commit { keys, start_ts, commit_ts }),
@@ -105,12 +105,12 @@ impl<C: Cluster> Transaction<C> {
         }))
     }
 
-    async fn prewrite(&mut self, ask: &Prewrite) -> TxnResult<Prewritten> {
+    async fn prewrite(&mut self, request: &Prewrite) -> TxnResult<Prewritten> {
         let mut backoff = Backoff::new(&self.cluster, self.options.timeout);
         let mut is_first = true;
         loop {
             let (mut locks, mut least_timestamps) = (Vec::<Lock>::new(), Vec::new());
-            let attempt = Prewrite { ttl_ms: self.ttl_ms(), ..ask.clone() };
+            let attempt = Prewrite { ttl_ms: self.ttl_ms(), ..request.clone() };
             let outcomes = match write(&self.cluster, TxnCommand::Prewrite(attempt)).await {
                 Err(error) if is_first && is_excess(&error) => return Ok(Prewritten::NotSent(error)),
                 result => result?,
@@ -148,19 +148,21 @@ impl<C: Cluster> Transaction<C> {
     /// Returns the transaction's status after a prewrite that has failed with `error`. An attempt of unknown outcome may still commit the transaction.
     async fn settle_prewrite(
         &mut self,
-        ask: &Prewrite,
+        request: &Prewrite,
         keys: Vec<Bytes>,
         error: TxnError,
     ) -> TxnResult<Timestamp> {
         // A key with a newer version never gets its lock.
-        if !(ask.is_async || ask.is_one_phase) || matches!(error, TxnError::Conflict(KeyError::Conflict(_))) {
+        if !(request.is_async || request.is_one_phase)
+            || matches!(error, TxnError::Conflict(KeyError::Conflict(_)))
+        {
             return Err(error);
         }
-        match decide_by_locks(&self.cluster, ask.start_ts, keys.clone(), Timestamp::ZERO).await {
+        match decide_by_locks(&self.cluster, request.start_ts, keys.clone(), Timestamp::ZERO).await {
             Ok(Some(TxnStatus { commit_ts, .. })) if !commit_ts.is_zero() => Ok(commit_ts),
             // A region forgets commits below its safe point, and then refuses this read.
             Ok(_) => {
-                let at = ReadAt { ts: ask.start_ts, ignores_locks: true, ..ReadAt::default() };
+                let at = ReadAt { ts: request.start_ts, ignores_locks: true, ..ReadAt::default() };
                 Err(read(&self.cluster, TxnQuery::Get { at, keys })
                     .await
                     .map_or_else(undetermined, |_| error))
@@ -227,8 +229,8 @@ mod tests {
 
         async fn carry_out(&self, work: Work) -> crate::Result<Reply> {
             let Work::Txn(TxnWork::Write(command)) = work else { panic!("{work:?}") };
-            let TxnCommand::Prewrite(ask) = *command else { panic!("{command:?}") };
-            assert!(ask.ttl_ms > 10_000 && ask.max_commit_ts.time().0 > 10_000, "{ask:?}");
+            let TxnCommand::Prewrite(request) = *command else { panic!("{command:?}") };
+            assert!(request.ttl_ms > 10_000 && request.max_commit_ts.time().0 > 10_000, "{request:?}");
             Err(Error::TimedOutBeforeSending(Cause::NotSent(CallError::OVERLOAD.to_owned())))
         }
 

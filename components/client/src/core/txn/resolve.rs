@@ -245,7 +245,7 @@ async fn find_state(
 ) -> TxnResult<State> {
     let (start_ts, is_pessimistic) = (met.start_ts, met.kind == LockKind::Pessimistic);
     let ended = |commit_ts| Ok(State::Ended(TxnStatus { start_ts, commit_ts }));
-    let mut ask = CheckStatus {
+    let mut request = CheckStatus {
         primary: met.primary.clone(),
         start_ts,
         reader_ts,
@@ -257,7 +257,7 @@ async fn find_state(
     };
     let mut hop_count = 0;
     loop {
-        let outcome = write_one(cluster, TxnCommand::CheckStatus(ask.clone())).await?;
+        let outcome = write_one(cluster, TxnCommand::CheckStatus(request.clone())).await?;
         let TxnOutcome::Status(status) = outcome else {
             match error_of(outcome) {
                 // The primary's prewrite may still come.
@@ -268,7 +268,7 @@ async fn find_state(
                 }
                 // A faulty client has named a secondary as the primary. Its primary decides for both.
                 TxnError::Refused(KeyError::PrimaryMismatch(lock)) if hop_count < PRIMARY_HOPS_MAX => {
-                    (ask.primary, hop_count) = (lock.primary, hop_count + 1)
+                    (request.primary, hop_count) = (lock.primary, hop_count + 1)
                 }
                 TxnError::Refused(KeyError::PrimaryMismatch(_)) if !met.has_expired(current_ts) => {
                     return Ok(State::Alive);
@@ -277,7 +277,7 @@ async fn find_state(
                 TxnError::Refused(KeyError::PrimaryMismatch(_)) => {
                     write_all(
                         cluster,
-                        TxnCommand::Rollback(Rollback { keys: vec![ask.primary.clone()], start_ts }),
+                        TxnCommand::Rollback(Rollback { keys: vec![request.primary.clone()], start_ts }),
                     )
                     .await?
                 }
@@ -289,12 +289,12 @@ async fn find_state(
         };
         match status {
             Status::Locked { lock, .. }
-                if lock.is_async && !ask.is_not_async && lock.has_expired(current_ts) =>
+                if lock.is_async && !request.is_not_async && lock.has_expired(current_ts) =>
             {
                 match decide_by_locks(cluster, start_ts, lock.secondaries, lock.min_commit_ts).await? {
                     // The primary takes the status first, and the next answer shows whether a rival was faster.
                     Some(status) => end_keys(cluster, vec![lock.key], status).await?,
-                    None => ask.is_not_async = true,
+                    None => request.is_not_async = true,
                 }
             }
             Status::Locked { is_passable: true, .. } => return Ok(State::Passable),

@@ -39,12 +39,12 @@ pub async fn guard(cluster: &impl Cluster, command: &TxnCommand) -> TxnResult<()
                 .await;
             }
         }
-    } else if let TxnCommand::CheckStatus(ask) = command {
-        let look = CheckStatus { has_met_pessimistic: false, is_not_async: false, ..ask.clone() };
+    } else if let TxnCommand::CheckStatus(request) = command {
+        let look = CheckStatus { has_met_pessimistic: false, is_not_async: false, ..request.clone() };
         if let TxnOutcome::Status(Status::Locked { lock, .. }) =
             write_one(cluster, TxnCommand::CheckStatus(look)).await?
             && lock.is_async
-            && lock.has_expired(ask.current_ts)
+            && lock.has_expired(request.current_ts)
         {
             return end_now(cluster, vec![lock]).await;
         }

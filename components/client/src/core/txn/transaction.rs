@@ -234,7 +234,7 @@ impl<C: Cluster> Transaction<C> {
             let primary = self.locking.take().map_or_else(|| key.clone(), |(primary, _)| primary);
             self.locking = Some((primary.clone(), for_update_ts));
             self.start_heart(&primary);
-            let ask = LockKeys {
+            let request = LockKeys {
                 mutations: vec![Mutation { key: key.clone(), ..Mutation::default() }],
                 primary,
                 start_ts: self.start_ts,
@@ -246,7 +246,7 @@ impl<C: Cluster> Transaction<C> {
                 wants_values: true,
                 ..LockKeys::default()
             };
-            let outcome = write_one(&self.cluster, TxnCommand::LockKeys(ask)).await?;
+            let outcome = write_one(&self.cluster, TxnCommand::LockKeys(request)).await?;
             let error = if let TxnOutcome::Locking(Locking { result, .. }) = outcome {
                 match result {
                     Ok(mut values) => return values.pop().ok_or(OTHER_KIND),

@@ -132,7 +132,7 @@ impl Reclaimer {
         Ok(Reclaimer { work, thread: Some(thread) })
     }
 
-    pub(super) fn ask(&self, effort: Reclaim) {
+    pub(super) fn request(&self, effort: Reclaim) {
         let mut state = self.work.state.lock();
         state.asked = state.asked.max(Some(match effort {
             Reclaim::Urgent => Effort::Urgent,

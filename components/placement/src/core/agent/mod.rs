@@ -40,12 +40,12 @@ use self::{
 pub(crate) use self::{split_state::SplitKeysAnswer, traffic::Requests};
 use super::{
     api::{ClusterStatus, Error, may_lead},
-    ask::RelayedChange,
     bootstrap::Identity,
     directory::first_page,
     ids::IdBlock,
     limits::{CACHE_ROUTES_MAX, ORPHAN_INTERVAL, REPORT_REGIONS_MAX, USAGE_INTERVAL},
     protocol::{Caller, Message, OrphanPeer, RegionGoal, ReportAnswer, Request, Response, StoreReport},
+    request::RelayedChange,
 };
 
 /// This store's own regions, with their applied descriptors.

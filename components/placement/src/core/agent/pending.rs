@@ -18,16 +18,16 @@ use super::{
 };
 use crate::core::{
     api::{Error, Responder, Result, check_count},
-    ask::{
-        AllocateIds, Answer, Ask, Call, FindRegion, GetAllStores, GetCluster, GetStore, LeaderAnswer,
-        LeaderCall, LocalAnswer, LocalCall, LookUp, ScanPage, ScanRegions,
-    },
     ids::IdBlock,
     limits::{
         CALL_ASK_NEXT_AFTER, CALL_DEADLINE, CALL_RESEND_AFTER, CALLS_WAITING_MAX, ID_LEASE_COUNT,
         ID_LEASE_LOW, IDS_PER_CALL_MAX,
     },
     protocol::{Message, Request},
+    request::{
+        AllocateIds, Answer, Call, FindRegion, GetAllStores, GetCluster, GetStore, LeaderAnswer, LeaderCall,
+        LocalAnswer, LocalCall, LookUp, PlacementRequest, ScanPage, ScanRegions,
+    },
     stand_in,
 };
 
@@ -35,7 +35,7 @@ use crate::core::{
 #[derive(Debug)]
 pub(super) struct PendingCall {
     pub(super) job: Job,
-    pub(super) asker: Asker,
+    pub(super) caller: Caller,
     pub(super) timing: Timing,
     /// True if the agent has looked for an answer in its memory since the last attempt.
     pub(super) is_recalled: bool,
@@ -55,7 +55,7 @@ pub(super) enum Job {
 
 /// The receiver of an answer.
 #[derive(Debug)]
-pub(super) enum Asker {
+pub(super) enum Caller {
     Caller(Responder<Answer>),
     /// The agent itself, which leases this number of ids.
     Lease(u64),
@@ -68,8 +68,8 @@ impl Agent {
     pub(crate) fn on_call(&mut self, now: Now, call: Call, responder: Responder<Answer>) {
         self.now = now.monotonic;
         match self.admit(call) {
-            Ok(Continue(job)) => self.begin(job, Asker::Caller(responder)),
-            Ok(Break(answer)) => self.answer(Asker::Caller(responder), Ok(answer)),
+            Ok(Continue(job)) => self.begin(job, Caller::External(responder)),
+            Ok(Break(answer)) => self.answer(Caller::External(responder), Ok(answer)),
             Err(error) => responder.reply(Err(error)),
         }
     }
@@ -85,14 +85,14 @@ impl Agent {
             )) => return Ok(Break(FindRegion::wrap(None))),
             Call::Local(LocalCall::FindRegion(find)) => Job::Find(find),
             Call::Local(LocalCall::ScanRegions(scan)) => Job::Scan(ScanJob::new(scan)?),
-            Call::Local(LocalCall::SplitRegion(ask)) => {
-                Job::Split(SplitJob::new(ask, self.settings.key_mode)?)
+            Call::Local(LocalCall::SplitRegion(args)) => {
+                Job::Split(SplitJob::new(args, self.settings.key_mode)?)
             }
-            Call::Leader(LeaderCall::AllocateIds(ask)) => {
-                check_count(ask.count, IDS_PER_CALL_MAX, "ids")?;
-                match self.take_or_lease(ask.count) {
+            Call::Leader(LeaderCall::AllocateIds(args)) => {
+                check_count(args.count, IDS_PER_CALL_MAX, "ids")?;
+                match self.take_or_lease(args.count) {
                     Some(first_id) => return Ok(Break(AllocateIds::wrap(first_id))),
-                    None => Job::Pass(ask.into()),
+                    None => Job::Pass(args.into()),
                 }
             }
             // With an id, the request is one change however often the agent sends it.
@@ -117,26 +117,26 @@ impl Agent {
     }
 
     /// Begins a call. The end of the round sends it.
-    pub(super) fn begin(&mut self, job: Job, asker: Asker) {
+    pub(super) fn begin(&mut self, job: Job, caller: Caller) {
         let id = self.new_request_id();
         self.pending_calls
-            .insert(id, PendingCall { job, asker, timing: Timing::new(self.now), is_recalled: false });
+            .insert(id, PendingCall { job, caller, timing: Timing::new(self.now), is_recalled: false });
     }
 
     pub(super) fn finish(&mut self, id: u64, result: Result<Answer>) {
         if let Some(pending_call) = self.pending_calls.remove(&id) {
-            self.answer(pending_call.asker, result);
+            self.answer(pending_call.caller, result);
         }
     }
 
-    fn answer(&mut self, asker: Asker, mut result: Result<Answer>) {
+    fn answer(&mut self, caller: Caller, mut result: Result<Answer>) {
         if let Ok(answer) = &mut result {
             self.name_stand_ins(answer);
         }
-        match asker {
-            Asker::Caller(responder) => responder.reply(result),
-            Asker::Split(split) => self.on_split_route(split, result.and_then(FindRegion::unwrap)),
-            Asker::Lease(count) => {
+        match caller {
+            Caller::External(responder) => responder.reply(result),
+            Caller::Split(split) => self.on_split_route(split, result.and_then(FindRegion::unwrap)),
+            Caller::Lease(count) => {
                 self.is_leasing = false;
                 if let Ok(first_id) = result.and_then(AllocateIds::unwrap) {
                     self.ids.refill(IdBlock::new(first_id, count));
@@ -153,7 +153,7 @@ impl Agent {
         if self.ids.remaining() < ID_LEASE_LOW.max(count) && !self.is_leasing {
             self.is_leasing = true;
             let count = (2 * count + ID_LEASE_LOW).clamp(ID_LEASE_COUNT, IDS_PER_CALL_MAX);
-            self.begin(Job::Pass(AllocateIds { count }.into()), Asker::Lease(count));
+            self.begin(Job::Pass(AllocateIds { count }.into()), Caller::Lease(count));
         }
         first_id
     }
@@ -180,9 +180,9 @@ impl Agent {
         {
             // A placement leader of an older binary does not know this call. The address book may lag behind a restart, so
             // the pending call waits.
-            if let Job::Pass(LeaderCall::FinalizeUpgrade(ask)) = &pending_call.job
-                && ask.version > self.settings.target_version
-                && let Err(reason) = ask.check_support(self.stores.values())
+            if let Job::Pass(LeaderCall::FinalizeUpgrade(request)) = &pending_call.job
+                && request.version > self.settings.target_version
+                && let Err(reason) = request.check_support(self.stores.values())
             {
                 pending_call.timing.pause(self.now, Some(Error::Invalid(reason)));
                 continue;
@@ -240,18 +240,18 @@ impl Agent {
                 Err(error) => Err(error),
             },
         };
-        self.answer(pending_call.asker, result);
+        self.answer(pending_call.caller, result);
     }
 
     /// Ends the pending calls whose deadline has passed: with an answer from memory if possible, else with the last failure.
     pub(super) fn end_late_pending_calls(&mut self) {
         let late = self.pending_calls.extract_if(.., |_, pending_call| pending_call.timing.is_over(self.now));
-        for (_, PendingCall { job, asker, timing, .. }) in late.collect::<Vec<_>>() {
+        for (_, PendingCall { job, caller, timing, .. }) in late.collect::<Vec<_>>() {
             let result = self.recall(&job).ok_or_else(|| {
                 metrics::counter!(names::PLACEMENT_CALL_FAILURES).increment(1);
                 timing.into_failure().unwrap_or_else(|| no_answer(&job))
             });
-            self.answer(asker, result);
+            self.answer(caller, result);
         }
     }
 
@@ -290,8 +290,8 @@ impl Agent {
             Job::Pass(LeaderCall::GetStore(GetStore { store_id })) => {
                 self.stores.get(store_id).map(|record| GetStore::wrap(Some(status(record))))
             }
-            Job::Pass(LeaderCall::GetAllStores(ask)) => {
-                let records = self.stores.values().filter(|record| ask.includes(record));
+            Job::Pass(LeaderCall::GetAllStores(request)) => {
+                let records = self.stores.values().filter(|record| request.includes(record));
                 Some(GetAllStores::wrap(records.map(status).collect()))
             }
             Job::Pass(_) | Job::Split(_) => None,

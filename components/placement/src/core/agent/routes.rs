@@ -9,9 +9,9 @@ use types::{EndKey, KeyRange, PeerIdentity, RangeMap, Region, RegionRoute, Store
 use super::{LocalRegion, Locals};
 use crate::core::{
     api::may_lead,
-    ask::{FindRegion, RouteAnswer},
     directory::is_newer,
     limits::CACHE_ROUTES_MAX,
+    request::{FindRegion, RouteAnswer},
 };
 
 /// The routes that this store remembers.

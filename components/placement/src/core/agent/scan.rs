@@ -6,8 +6,8 @@ use types::{KeyRange, RegionRoute};
 
 use crate::core::{
     api::{Error, Result},
-    ask::{ScanPage, ScanRegions},
     limits::{SCAN_PAGE_REGIONS, SCAN_RANGES_MAX, SCAN_REGIONS_MAX},
+    request::{ScanPage, ScanRegions},
 };
 
 /// A scan that has not brought all its regions yet.

@@ -15,13 +15,13 @@ use types::{RegionId, StoreId, StoreRecord};
 
 use super::{
     api::{self, ScatterRequest, Timestamp},
-    ask::{
+    protocol::{Message, OrphanPeer, ReportAnswer, Request, Response, StoreReport, Traffic},
+    request::{
         AllocateIds, AllocateTimestamps, CancelOperation, ChangeSettings, FinalizeUpgrade, GetAllStores,
         GetRestores, GetStore, LeaderAnswer, LeaderCall, ListOperations, MoveSafePoints, PinRegions,
         RegisterStore, Registered, ReportWait, RetireLostStore, RouteAnswer, ScanPage, Scattered,
         SetStoreState, SplitRegions, Verification, VerifyRegion,
     },
-    protocol::{Message, OrphanPeer, ReportAnswer, Request, Response, StoreReport, Traffic},
 };
 
 proto::messages! {
@@ -96,7 +96,7 @@ macro_rules! placement_leader_calls {
         /// Returns the body of a message.
         pub(crate) fn encode_request(message: Message) -> Bytes {
             let request = match message {
-                $(Message::ToLeader(Request::Call(LeaderCall::$call(ask))) => WireRequest::$arm(ask.into()),)*
+                $(Message::ToLeader(Request::Call(LeaderCall::$call(args))) => WireRequest::$arm(args.into()),)*
                 Message::ToLeader(Request::Report(report)) => WireRequest::StoreReport(report.into_wire()),
                 Message::Split(request) => WireRequest::SplitRegion(request.into()),
             };
@@ -106,7 +106,7 @@ macro_rules! placement_leader_calls {
         /// Reads the body of a message.
         pub(crate) fn decode_request(body: Bytes) -> Result<Message> {
             Ok(match required(wire::Request::decode(body)?.request, "Request", "request")? {
-                $(WireRequest::$arm(ask) => Message::ToLeader(Request::Call(LeaderCall::$call(ask.try_into()?))),)*
+                $(WireRequest::$arm(args) => Message::ToLeader(Request::Call(LeaderCall::$call(args.try_into()?))),)*
                 WireRequest::StoreReport(report) => Message::ToLeader(Request::Report(Box::new(report_from(report)?))),
                 WireRequest::SplitRegion(split) => Message::Split(split.try_into()?),
             })

@@ -8,8 +8,8 @@ use types::{PeerId, RegionId};
 
 use super::{Error, Field, Result, unknown};
 use crate::core::{
-    ask::Verdict,
     protocol::{BusyRegion, Order, Spread},
+    request::Verdict,
 };
 
 proto::message_fields! { BusyRegion => wire::BusyRegion, Order => wire::Order }

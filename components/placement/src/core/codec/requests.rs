@@ -9,7 +9,7 @@ use types::{Epoch, RegionId, StoreId};
 use super::{Error, Field, Result, unknown};
 use crate::core::{
     api::{ChangeRequest, RegionChange, SplitAt, SplitRequest},
-    ask::{FindRegion, LookUp, Rehearse},
+    request::{FindRegion, LookUp, Rehearse},
 };
 
 impl From<ChangeRequest> for wire::StartOperation {
@@ -75,12 +75,12 @@ impl TryFrom<wire::StartOperation> for ChangeRequest {
 }
 
 impl From<Rehearse> for wire::Rehearse {
-    fn from(ask: Rehearse) -> wire::Rehearse {
-        let change = match ask {
+    fn from(call: Rehearse) -> wire::Rehearse {
+        let change = match call {
             Rehearse::ChangeRegion(request) => Change::StartOperation(request.into()),
-            Rehearse::PinRegions(ask) => Change::PinRegions(ask.into()),
-            Rehearse::SetStoreState(ask) => Change::SetStoreState(ask.into()),
-            Rehearse::ChangeSettings(ask) => Change::ChangeSettings(ask.into()),
+            Rehearse::PinRegions(call) => Change::PinRegions(call.into()),
+            Rehearse::SetStoreState(call) => Change::SetStoreState(call.into()),
+            Rehearse::ChangeSettings(call) => Change::ChangeSettings(call.into()),
         };
         wire::Rehearse { change: Some(change) }
     }
@@ -89,12 +89,12 @@ impl From<Rehearse> for wire::Rehearse {
 impl TryFrom<wire::Rehearse> for Rehearse {
     type Error = Error;
 
-    fn try_from(ask: wire::Rehearse) -> Result<Rehearse> {
-        Ok(match convert::required(ask.change, "Rehearse", "change")? {
+    fn try_from(request: wire::Rehearse) -> Result<Rehearse> {
+        Ok(match convert::required(request.change, "Rehearse", "change")? {
             Change::StartOperation(start) => Rehearse::ChangeRegion(start.try_into()?),
-            Change::PinRegions(ask) => Rehearse::PinRegions(ask.try_into()?),
-            Change::SetStoreState(ask) => Rehearse::SetStoreState(ask.try_into()?),
-            Change::ChangeSettings(ask) => Rehearse::ChangeSettings(ask.try_into()?),
+            Change::PinRegions(request) => Rehearse::PinRegions(request.try_into()?),
+            Change::SetStoreState(request) => Rehearse::SetStoreState(request.try_into()?),
+            Change::ChangeSettings(request) => Rehearse::ChangeSettings(request.try_into()?),
         })
     }
 }
@@ -155,8 +155,8 @@ impl From<LookUp> for wire::GetRegion {
 impl TryFrom<wire::GetRegion> for LookUp {
     type Error = Error;
 
-    fn try_from(ask: wire::GetRegion) -> Result<LookUp> {
-        Ok(LookUp(match convert::required(ask.by, "GetRegion", "by")? {
+    fn try_from(request: wire::GetRegion) -> Result<LookUp> {
+        Ok(LookUp(match convert::required(request.by, "GetRegion", "by")? {
             By::Key(key) => FindRegion::ByKey(key),
             By::PreviousToKey(key) => FindRegion::BeforeKey(key),
             By::Id(id) => FindRegion::ById(RegionId(id)),

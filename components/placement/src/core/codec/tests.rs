@@ -9,9 +9,9 @@ use types::{
 use super::*;
 use crate::core::{
     api::{ChangeRequest, OperationState, OperationStatus, RegionChange, SplitAt, SplitRequest},
-    ask::{FindRegion, LookUp, Rehearse},
     operation::{Operation, Seen},
     protocol::{BusyRegion, Order, Spread},
+    request::{FindRegion, LookUp, Rehearse},
     rows::Row,
 };
 

@@ -6,9 +6,9 @@ use types::{Epoch, Instant, RegionId};
 use super::{Effect, serving::Serving};
 use crate::core::{
     api::Error,
-    ask::{LeaderAnswer, RouteAnswer},
     limits::REGION_AWAITED_MAX,
     protocol::{Caller, Response},
+    request::{LeaderAnswer, RouteAnswer},
 };
 
 /// A caller, and the region that it waits for.
@@ -68,8 +68,8 @@ mod tests {
         *,
     };
     use crate::core::{
-        ask::{FindRegion, LookUp},
         protocol::Request,
+        request::{FindRegion, LookUp},
     };
 
     fn wait_for(region_id: u64, version: Option<u64>) -> Request {

@@ -6,10 +6,10 @@ use types::{Region, RegionRoute, StoreId, StoreRecord, StoreStatus};
 use super::{Effect, serving::Serving, writes::check_room};
 use crate::core::{
     api::{Error, Result, check_count},
-    ask::{Call, FindRegion, LeaderAnswer, LeaderCall, LookUp, RelayedChange, RouteAnswer, ScanPage},
     directory::{first_page, key_bytes},
     limits::{IDS_PER_CALL_MAX, SCAN_PAGE_REGIONS, TSO_BATCH_MAX},
     protocol::{Caller, Request, Response},
+    request::{Call, FindRegion, LeaderAnswer, LeaderCall, LookUp, RelayedChange, RouteAnswer, ScanPage},
 };
 
 impl Serving {
@@ -40,25 +40,25 @@ impl Serving {
             }
             LeaderCall::LookUp(LookUp(find)) => LeaderAnswer::LookUp(Box::new(self.look_up(&find))),
             LeaderCall::ScanPage(page) => LeaderAnswer::ScanPage(self.scan(&page)),
-            LeaderCall::GetStore(ask) => {
-                LeaderAnswer::GetStore(self.registry.find(ask.store_id).map(|row| self.store_status(row)))
+            LeaderCall::GetStore(args) => {
+                LeaderAnswer::GetStore(self.registry.find(args.store_id).map(|row| self.store_status(row)))
             }
-            LeaderCall::GetAllStores(ask) => {
-                let rows = self.registry.records().filter(|row| ask.includes(row));
+            LeaderCall::GetAllStores(args) => {
+                let rows = self.registry.records().filter(|row| args.includes(row));
                 LeaderAnswer::GetAllStores(rows.map(|row| self.store_status(row)).collect())
             }
-            LeaderCall::ListOperations(ask) => {
-                LeaderAnswer::ListOperations(self.list_operations(ask.region_id))
+            LeaderCall::ListOperations(args) => {
+                LeaderAnswer::ListOperations(self.list_operations(args.region_id))
             }
-            LeaderCall::ReportWait(ask) => {
-                LeaderAnswer::ReportWait(self.waits.report(self.now.monotonic, ask))
+            LeaderCall::ReportWait(args) => {
+                LeaderAnswer::ReportWait(self.waits.report(self.now.monotonic, args))
             }
-            LeaderCall::VerifyRegion(ask) => LeaderAnswer::VerifyRegion(self.verify(ask)?),
-            LeaderCall::Rehearse(ask) => LeaderAnswer::Rehearse(self.rehearse(ask)?),
-            LeaderCall::AllocateTimestamps(ask) => {
-                check_count(u64::from(ask.count), u64::from(TSO_BATCH_MAX), "timestamps")?;
+            LeaderCall::VerifyRegion(args) => LeaderAnswer::VerifyRegion(self.verify(args)?),
+            LeaderCall::Rehearse(args) => LeaderAnswer::Rehearse(self.rehearse(args)?),
+            LeaderCall::AllocateTimestamps(args) => {
+                check_count(u64::from(args.count), u64::from(TSO_BATCH_MAX), "timestamps")?;
                 check_room(self.timestamps.waiting.len())?;
-                self.timestamps.waiting.push((caller, ask.count));
+                self.timestamps.waiting.push((caller, args.count));
                 self.timestamps.is_used = true;
                 return Ok(None);
             }
@@ -68,18 +68,18 @@ impl Serving {
                 self.timers.schedule_soon(self.now);
                 return Ok(None);
             }
-            LeaderCall::AllocateIds(ask) => {
-                check_count(ask.count, IDS_PER_CALL_MAX, "ids")?;
+            LeaderCall::AllocateIds(args) => {
+                check_count(args.count, IDS_PER_CALL_MAX, "ids")?;
                 return self.enqueue(Some(caller), call).map(|()| None);
             }
-            LeaderCall::ChangeSettings(ref ask) => {
-                self.check_settings(ask)?;
+            LeaderCall::ChangeSettings(ref args) => {
+                self.check_settings(args)?;
                 return self.enqueue(Some(caller), call).map(|()| None);
             }
-            LeaderCall::RegisterStore(ask)
-                if ask.record.id != StoreId(0) && !self.registry.may_have_lost(ask.record.id) =>
+            LeaderCall::RegisterStore(args)
+                if args.record.id != StoreId(0) && !self.registry.may_have_lost(args.record.id) =>
             {
-                let text = format!("store {} has an id and registers by its reports", ask.record.id);
+                let text = format!("store {} has an id and registers by its reports", args.record.id);
                 return Err(Error::Invalid(text));
             }
             LeaderCall::RegisterStore(_)

@@ -5,9 +5,9 @@ use types::{Goal, Objection, PeerIdentity, PeerRole, Region, StoreId, StoreState
 use super::{serving::Serving, transact::Transaction};
 use crate::core::{
     api::{ChangeRequest, Error, OperationState, RegionChange, Result},
-    ask::LeaderAnswer,
     limits::operations_running_max,
     operation::Operation,
+    request::LeaderAnswer,
     scheduler::{provisional_voters_max, voters_of},
 };
 

@@ -44,13 +44,13 @@ use types::{Instant, PlacementTxn, Region, StoreId, Term};
 use self::{serving::Serving, soft::Soft};
 use super::{
     api::Error,
-    ask::RelayedChange,
     bootstrap::Identity,
     limits::{
         PLACEMENT_LEADER_FAILURES_QUIET, PLACEMENT_LEADER_RELOAD_AFTER, PLACEMENT_LEADER_WAITING_MAX,
         TXN_BYTES_MAX, TXN_MEMORY_PART,
     },
     protocol::{Caller, Request, Response},
+    request::RelayedChange,
 };
 
 /// The name of a request to the store. The placement leader ignores answers to requests of an earlier leadership.

@@ -10,10 +10,10 @@ use super::{
 };
 use crate::core::{
     api::Error,
-    ask::{LeaderCall, RegisterStore},
     directory::{Offer, key_bytes},
     limits::MESSAGE_KEY_BYTES_MAX,
     protocol::{OrphanPeer, ReportAnswer, StoreReport},
+    request::{LeaderCall, RegisterStore},
 };
 
 /// The place of a report among those of its store.
@@ -179,7 +179,7 @@ impl Serving {
         let Some(row) = self.registry.find(record.id) else { return };
         self.soft.addresses.insert(record.id, record.address.clone());
         let is_same =
-            |write: &_| matches!(write, LeaderCall::RegisterStore(ask) if ask.record.id == record.id);
+            |write: &_| matches!(write, LeaderCall::RegisterStore(request) if request.record.id == record.id);
         if row.refreshed(record) != *row
             && !self.queue.iter().any(|(_, write)| is_same(write))
             && let Err(error) = self.enqueue(None, RegisterStore { record: record.clone() }.into())

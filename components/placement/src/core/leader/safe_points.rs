@@ -8,8 +8,8 @@ use types::{
 use super::{serving::Serving, transact::Transaction};
 use crate::core::{
     api::{Error, Result},
-    ask::MoveSafePoints,
     limits::{SERVICE_NAME_BYTES_MAX, SERVICES_MAX},
+    request::MoveSafePoints,
     rows::Row,
 };
 
@@ -17,7 +17,7 @@ impl Serving {
     /// Drafts the change, and returns the safe points after it. It is no change of a setting, so the revision stays.
     pub(super) fn draft_safe_points(
         &self,
-        ask: &MoveSafePoints,
+        request: &MoveSafePoints,
         txn: &mut Transaction,
     ) -> Result<SafePoints> {
         if !self.settings.cluster_version.has(Feature::Transactions) {
@@ -27,7 +27,7 @@ impl Serving {
         }
         let moved = moved(
             &self.settings.safe_points,
-            ask,
+            request,
             self.now.wall,
             Timestamp(self.timestamps.tso.last().version()),
         )?;
@@ -42,30 +42,30 @@ impl Serving {
 }
 
 /// Returns the safe points after a change. The next timestamps of placement lie above `last`, and not before `now`.
-fn moved(old: &SafePoints, ask: &MoveSafePoints, now: WallTime, last: Timestamp) -> Result<SafePoints> {
-    if ask.txn > last && ask.txn.time() > now {
+fn moved(old: &SafePoints, request: &MoveSafePoints, now: WallTime, last: Timestamp) -> Result<SafePoints> {
+    if request.txn > last && request.txn.time() > now {
         return Err(Error::Invalid(format!(
             "the safe point {} lies in the future: take it from a timestamp",
-            ask.txn
+            request.txn
         )));
     }
     let mut new = old.clone();
     new.services.retain(|_, service| service.expires > now);
-    if ask.service_life.is_zero() {
-        new.services.remove(&ask.service);
-    } else if !ask.service.is_empty() && ask.service_ts >= old.txn {
-        let life_ms = u64::try_from(ask.service_life.as_millis()).unwrap_or(u64::MAX);
-        let point = ServicePoint { ts: ask.service_ts, expires: WallTime(now.0.saturating_add(life_ms)) };
-        new.services.insert(ask.service.clone(), point);
+    if request.service_life.is_zero() {
+        new.services.remove(&request.service);
+    } else if !request.service.is_empty() && request.service_ts >= old.txn {
+        let life_ms = u64::try_from(request.service_life.as_millis()).unwrap_or(u64::MAX);
+        let point = ServicePoint { ts: request.service_ts, expires: WallTime(now.0.saturating_add(life_ms)) };
+        new.services.insert(request.service.clone(), point);
     }
-    if new.services.len() > SERVICES_MAX || ask.service.len() > SERVICE_NAME_BYTES_MAX {
+    if new.services.len() > SERVICES_MAX || request.service.len() > SERVICE_NAME_BYTES_MAX {
         return Err(Error::Invalid(format!(
             "at most {SERVICES_MAX} services have a safe point, with names of at most {SERVICE_NAME_BYTES_MAX} bytes"
         )));
     }
-    let txn = ask.txn.min(last.max(Timestamp::at(now).previous()));
+    let txn = request.txn.min(last.max(Timestamp::at(now).previous()));
     new.txn = new.oldest_service(now).map_or(txn, |(_, service)| txn.min(service.ts)).max(old.txn);
-    new.gc = ask.gc.min(new.txn).max(old.gc);
+    new.gc = request.gc.min(new.txn).max(old.gc);
     assert!(new.gc <= new.txn || new.gc == old.gc, "T24: no version goes that can be read");
     Ok(new)
 }
@@ -76,8 +76,8 @@ mod tests {
 
     use super::*;
 
-    fn step(points: &mut SafePoints, ask: MoveSafePoints, now: u64) -> (u64, u64) {
-        *points = moved(points, &ask, WallTime(now), Timestamp::ZERO).unwrap();
+    fn step(points: &mut SafePoints, request: MoveSafePoints, now: u64) -> (u64, u64) {
+        *points = moved(points, &request, WallTime(now), Timestamp::ZERO).unwrap();
         (points.txn.0, points.gc.0)
     }
 

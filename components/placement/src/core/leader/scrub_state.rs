@@ -7,7 +7,7 @@ use types::{
     DamagedPeer, Digest, DigestCommand, Epoch, Index, Instant, PeerId, Region, RegionId, StoreId, WallTime,
 };
 
-use crate::core::ask::Verification;
+use crate::core::request::Verification;
 
 #[derive(Debug, Default)]
 pub(super) struct Scrubs {

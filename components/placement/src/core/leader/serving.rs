@@ -12,7 +12,6 @@ use super::{
 };
 use crate::core::{
     api::{Error, Timestamp},
-    ask::{LeaderAnswer, LeaderCall},
     bootstrap::Identity,
     deadlocks::Waits,
     directory::{Directory, NotTiled},
@@ -25,6 +24,7 @@ use crate::core::{
     operation::Operations,
     protocol::{Caller, Order, ReportAnswer, Response},
     registry::Registry,
+    request::{LeaderAnswer, LeaderCall},
     rows::{Mirror, Row, RowKey, Verified},
     tso::{NotNow, Tso},
 };

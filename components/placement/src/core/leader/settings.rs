@@ -7,33 +7,41 @@ use types::{AccessRole, Balancing, ClusterSettings, Feature, Rights, WallTime};
 use super::serving::Serving;
 use crate::core::{
     api::Error,
-    ask::ChangeSettings,
     limits::{
         BACKUP_AGE_MAX, BACKUP_AGE_MIN, BACKUP_RECORD_BYTES_MAX, GRANTS_BYTES_MAX, MERGE_AFTER_MAX,
         MERGE_AFTER_MIN, REPLACE_AFTER_MAX, REPLACE_AFTER_MIN, SCRUB_EVERY_MAX, SCRUB_EVERY_MIN,
         SESSION_LIFE_MAX, SESSION_LIFE_MIN, VERSION_LIFE_MAX, VERSION_LIFE_MIN, VOTER_COUNTS,
     },
+    request::ChangeSettings,
 };
 
 impl Serving {
-    pub(super) fn check_settings(&self, ask: &ChangeSettings) -> Result<(), Error> {
+    pub(super) fn check_settings(&self, request: &ChangeSettings) -> Result<(), Error> {
         let refusal = "the peers of a silent store cannot be replaced";
-        check_time(ask.replace_after, REPLACE_AFTER_MIN..=REPLACE_AFTER_MAX, refusal)?;
-        check_time(ask.session_life, SESSION_LIFE_MIN..=SESSION_LIFE_MAX, "clients' sessions cannot expire")?;
+        check_time(request.replace_after, REPLACE_AFTER_MIN..=REPLACE_AFTER_MAX, refusal)?;
         check_time(
-            ask.merge_after.filter(|time| !time.is_zero()),
+            request.session_life,
+            SESSION_LIFE_MIN..=SESSION_LIFE_MAX,
+            "clients' sessions cannot expire",
+        )?;
+        check_time(
+            request.merge_after.filter(|time| !time.is_zero()),
             MERGE_AFTER_MIN..=MERGE_AFTER_MAX,
             "unused regions cannot be merged",
         )?;
         check_time(
-            ask.backup_max_age.filter(|time| !time.is_zero()),
+            request.backup_max_age.filter(|time| !time.is_zero()),
             BACKUP_AGE_MIN..=BACKUP_AGE_MAX,
             "a backup cannot be overdue",
         )?;
-        check_time(ask.version_life, VERSION_LIFE_MIN..=VERSION_LIFE_MAX, "old versions cannot be removed")?;
-        let scrub_every = ask.scrub_every.filter(|time| !time.is_zero());
+        check_time(
+            request.version_life,
+            VERSION_LIFE_MIN..=VERSION_LIFE_MAX,
+            "old versions cannot be removed",
+        )?;
+        let scrub_every = request.scrub_every.filter(|time| !time.is_zero());
         check_time(scrub_every, SCRUB_EVERY_MIN..=SCRUB_EVERY_MAX, "copies cannot be compared again")?;
-        if let Some(count) = ask.voter_count.filter(|count| !VOTER_COUNTS.contains(count)) {
+        if let Some(count) = request.voter_count.filter(|count| !VOTER_COUNTS.contains(count)) {
             let why = if count.is_multiple_of(2) && count > 0 {
                 ": an even number survives no more failures than one less"
             } else {
@@ -41,7 +49,7 @@ impl Serving {
             };
             return Err(Error::Invalid(format!("a region has 1, 3, 5 or 7 copies, not {count}{why}")));
         }
-        let zones = ask.leader_zones.as_deref().unwrap_or_default();
+        let zones = request.leader_zones.as_deref().unwrap_or_default();
         for (at, zone) in zones.iter().enumerate() {
             if zones[..at].contains(zone) {
                 return Err(Error::Invalid(format!("zone {zone:?} is named twice")));
@@ -59,41 +67,41 @@ impl Serving {
 /// Returns the settings after a change. A change without effect succeeds at any revision, because it may be a retry.
 pub(super) fn changed(
     old: &ClusterSettings,
-    ask: ChangeSettings,
+    request: ChangeSettings,
     now: WallTime,
 ) -> Result<ClusterSettings, Error> {
     fn set<T: PartialEq>(setting: &mut T, value: Option<T>) -> bool {
         value.is_some_and(|value| std::mem::replace(setting, value) != *setting)
     }
     let mut new = old.clone();
-    new.grants.extend(ask.grant.clone());
-    set(&mut new.last_backup, ask.last_backup.clone().map(Some));
-    record_restore(&mut new, &ask)?;
-    ask.new_keyspace.map_or(Ok(()), |keyspace| new.add_keyspace(keyspace)).map_err(Error::Invalid)?;
+    new.grants.extend(request.grant.clone());
+    set(&mut new.last_backup, request.last_backup.clone().map(Some));
+    record_restore(&mut new, &request)?;
+    request.new_keyspace.map_or(Ok(()), |keyspace| new.add_keyspace(keyspace)).map_err(Error::Invalid)?;
     let changes = [
-        ("balancing", set(&mut new.is_balancing, ask.is_balancing)),
-        ("replace_after", set(&mut new.replace_after, ask.replace_after)),
-        ("session_life", set(&mut new.session_life, ask.session_life)),
-        ("leader_zones", set(&mut new.leader_zones, ask.leader_zones)),
-        ("merge_after", set(&mut new.merge_after, ask.merge_after)),
-        ("backup_max_age", set(&mut new.backup_max_age, ask.backup_max_age)),
-        ("version_life", set(&mut new.version_life, ask.version_life.map(Some))),
-        ("copies", set(&mut new.voter_count, ask.voter_count)),
-        ("balance_by", set(&mut new.balance_by, ask.balance_by)),
-        ("scrub_every", set(&mut new.scrub_every, ask.scrub_every.map(Some))),
+        ("balancing", set(&mut new.is_balancing, request.is_balancing)),
+        ("replace_after", set(&mut new.replace_after, request.replace_after)),
+        ("session_life", set(&mut new.session_life, request.session_life)),
+        ("leader_zones", set(&mut new.leader_zones, request.leader_zones)),
+        ("merge_after", set(&mut new.merge_after, request.merge_after)),
+        ("backup_max_age", set(&mut new.backup_max_age, request.backup_max_age)),
+        ("version_life", set(&mut new.version_life, request.version_life.map(Some))),
+        ("copies", set(&mut new.voter_count, request.voter_count)),
+        ("balance_by", set(&mut new.balance_by, request.balance_by)),
+        ("scrub_every", set(&mut new.scrub_every, request.scrub_every.map(Some))),
     ];
     new.is_trimming |= new.voter_count < old.voter_count;
     check_records(old, &new)?;
     if new == *old {
         return Ok(new);
     }
-    if ask.expected_revision.is_some_and(|expected| expected != old.revision) {
+    if request.expected_revision.is_some_and(|expected| expected != old.revision) {
         return Err(Error::Invalid(
             "another change of the settings came first: look at them, and retry".to_owned(),
         ));
     }
-    if let Some((name, rights)) = &ask.grant {
-        check_author(old, &ask.author, name, rights)?;
+    if let Some((name, rights)) = &request.grant {
+        check_author(old, &request.author, name, rights)?;
     }
     let sizes = new.grants.iter().map(|(name, rights)| name.len() + rights.prefixes.concat().len());
     if sizes.sum::<usize>() > GRANTS_BYTES_MAX {
@@ -103,18 +111,18 @@ pub(super) fn changed(
     }
     new.revision += 1;
     for (name, _) in changes.into_iter().filter(|(_, is_changed)| *is_changed) {
-        new.changed.insert(name.to_owned(), (ask.author.clone(), now));
+        new.changed.insert(name.to_owned(), (request.author.clone(), now));
     }
     Ok(new)
 }
 
 /// Notes the beginning of a restore, a new owner, or the end.
-fn record_restore(settings: &mut ClusterSettings, ask: &ChangeSettings) -> Result<(), Error> {
+fn record_restore(settings: &mut ClusterSettings, request: &ChangeSettings) -> Result<(), Error> {
     let refused = |text: &str| Err(Error::Invalid(text.to_owned()));
-    let (mut restores, begun) = (settings.restores(), ask.begun_restore.as_deref().cloned());
+    let (mut restores, begun) = (settings.restores(), request.begun_restore.as_deref().cloned());
     let has_owners = settings.cluster_version.has(Feature::RestoreOwners);
     let has_owner = restores.open.iter().chain(&begun).any(|open| open.owner > 0);
-    match ask.seen_restore_revision {
+    match request.seen_restore_revision {
         Some(_) if !has_owners => {
             return refused("this needs cluster version 3: run `sheaf upgrade finalize`");
         }
@@ -123,13 +131,13 @@ fn record_restore(settings: &mut ClusterSettings, ask: &ChangeSettings) -> Resul
                 return refused("another command has begun or ended a restore: look at `sheaf status`");
             }
         }
-        None if begun.is_none() && ask.ended_restore.is_none() => {}
+        None if begun.is_none() && request.ended_restore.is_none() => {}
         // Such a caller would not fence the owner.
         None if has_owner => {
             return refused("the restore has an owner: use a binary that knows cluster version 3");
         }
         None => {
-            restores.open.take_if(|open| ask.ended_restore.as_deref() == Some(open));
+            restores.open.take_if(|open| request.ended_restore.as_deref() == Some(open));
             if begun.is_some_and(|begun| *restores.open.get_or_insert_with(|| begun.clone()) != begun) {
                 return refused("another restore has not ended: `sheaf status` names it");
             }
@@ -205,8 +213,8 @@ mod tests {
         expected_revision: Option<u64>,
     ) -> Result<ClusterSettings, Error> {
         let (grant, author) = (Some((name.to_owned(), Rights::default())), author.to_owned());
-        let ask = ChangeSettings { grant, expected_revision, author, ..ChangeSettings::default() };
-        changed(settings, ask, WallTime(1))
+        let request = ChangeSettings { grant, expected_revision, author, ..ChangeSettings::default() };
+        changed(settings, request, WallTime(1))
     }
 
     #[test]
@@ -221,13 +229,13 @@ mod tests {
     fn only_a_caller_that_has_seen_the_last_change_replaces_an_owner() -> Result<(), Error> {
         let restore = |owner| Some(Box::new(types::OpenRestore { owner, ..Default::default() }));
         let change = |settings: &ClusterSettings, seen_restore_revision, begun_restore| {
-            let ask = ChangeSettings {
+            let request = ChangeSettings {
                 begun_restore,
                 ended_restore: restore(0),
                 seen_restore_revision,
                 ..Default::default()
             };
-            changed(settings, ask, WallTime(1))
+            changed(settings, request, WallTime(1))
         };
         let at =
             |feature: Feature| ClusterSettings { cluster_version: feature.since(), ..Default::default() };

@@ -12,7 +12,6 @@ use types::{Feature, Pin, Region, RegionId, StoreRecord, StoreState};
 use super::{Effect, Tag, serving::Serving};
 use crate::core::{
     api::{Error, OperationKind, OperationState, OperationStatus},
-    ask::{Call, LeaderCall, RelayedChange},
     bootstrap::first_free_id,
     directory::Replacement,
     ids::IdBlock,
@@ -20,6 +19,7 @@ use crate::core::{
     operation::{Operation, Seen},
     protocol::{Caller, Response},
     registry::Change,
+    request::{Call, LeaderCall, RelayedChange},
     rows::Row,
 };
 

@@ -13,22 +13,22 @@ use types::{ClusterSettings, StoreRecord};
 use super::{serving::Serving, transact::Transaction};
 use crate::core::{
     api::{Error, Result},
-    ask::FinalizeUpgrade,
+    request::FinalizeUpgrade,
     rows::Row,
 };
 
 impl Serving {
     /// Sets the target. A refusal allows a retry, because the report of a store that has just started may be on its way.
-    pub(super) fn draft_target(&self, ask: &FinalizeUpgrade, txn: &mut Transaction) -> Result<()> {
-        if ask.version <= self.settings.target_version {
+    pub(super) fn draft_target(&self, request: &FinalizeUpgrade, txn: &mut Transaction) -> Result<()> {
+        if request.version <= self.settings.target_version {
             return Ok(());
         }
         if let Some(silent) = self.registry.members().find(|row| !self.soft.is_live(self.now, row.id)) {
             let reason = format!("store {} is silent: start it, or forget it", silent.id);
             return Err(Error::Busy { reason });
         }
-        ask.check_support(self.registry.members()).map_err(|reason| Error::Busy { reason })?;
-        txn.add(Row::Settings(ClusterSettings { target_version: ask.version, ..self.next_settings() }));
+        request.check_support(self.registry.members()).map_err(|reason| Error::Busy { reason })?;
+        txn.add(Row::Settings(ClusterSettings { target_version: request.version, ..self.next_settings() }));
         Ok(())
     }
 

@@ -5,9 +5,9 @@ use types::{Drain, StoreId, StoreRecord, StoreState};
 use super::{serving::Serving, settings, transact::Transaction};
 use crate::core::{
     api::{Error, Result},
-    ask::{LeaderAnswer, LeaderCall, Registered, Rehearse, SetStoreState},
     limits::PLACEMENT_LEADER_WAITING_MAX,
     protocol::Caller,
+    request::{LeaderAnswer, LeaderCall, Registered, Rehearse, SetStoreState},
     rows::Row,
 };
 
@@ -27,10 +27,10 @@ impl Serving {
         txn: &mut Transaction,
     ) -> Result<Option<LeaderAnswer>> {
         let answer = match write {
-            LeaderCall::AllocateIds(ask) => LeaderAnswer::AllocateIds(txn.lease(ask.count)),
+            LeaderCall::AllocateIds(call) => LeaderAnswer::AllocateIds(txn.lease(call.count)),
             LeaderCall::ChangeRegion(request) => return self.draft_change(request, txn),
-            LeaderCall::PinRegions(ask) => return self.draft_pins(ask, txn),
-            LeaderCall::CancelOperation(ask) => return self.draft_cancel(ask.operation_id, txn),
+            LeaderCall::PinRegions(call) => return self.draft_pins(call, txn),
+            LeaderCall::CancelOperation(call) => return self.draft_cancel(call.operation_id, txn),
             LeaderCall::RegisterStore(_)
             | LeaderCall::RetireLostStore(_)
             | LeaderCall::SetStoreState(_)
@@ -42,11 +42,11 @@ impl Serving {
             {
                 return Ok(None);
             }
-            LeaderCall::RegisterStore(ask) => {
-                LeaderAnswer::RegisterStore(self.draft_registration(&ask.record, txn)?)
+            LeaderCall::RegisterStore(call) => {
+                LeaderAnswer::RegisterStore(self.draft_registration(&call.record, txn)?)
             }
-            LeaderCall::RetireLostStore(ask) => {
-                LeaderAnswer::RetireLostStore(self.retire_lost(ask.store_id, txn)?)
+            LeaderCall::RetireLostStore(call) => {
+                LeaderAnswer::RetireLostStore(self.retire_lost(call.store_id, txn)?)
             }
             LeaderCall::SetStoreState(SetStoreState { store_id, state, author }) => {
                 let mut change = self.change_state(*store_id, *state)?;
@@ -54,18 +54,18 @@ impl Serving {
                 txn.add_stores(change);
                 LeaderAnswer::SetStoreState(())
             }
-            LeaderCall::ChangeSettings(ask) => {
-                txn.add(Row::Settings(settings::changed(&self.settings, ask.clone(), self.now.wall)?));
+            LeaderCall::ChangeSettings(call) => {
+                txn.add(Row::Settings(settings::changed(&self.settings, call.clone(), self.now.wall)?));
                 LeaderAnswer::ChangeSettings(())
             }
             LeaderCall::GetRestores(_) => {
                 txn.add(Row::Settings(self.settings.clone()));
                 LeaderAnswer::GetRestores(Box::new(self.settings.restores()))
             }
-            LeaderCall::MoveSafePoints(ask) => {
-                LeaderAnswer::MoveSafePoints(self.draft_safe_points(ask, txn)?)
+            LeaderCall::MoveSafePoints(call) => {
+                LeaderAnswer::MoveSafePoints(self.draft_safe_points(call, txn)?)
             }
-            LeaderCall::FinalizeUpgrade(ask) => LeaderAnswer::FinalizeUpgrade(self.draft_target(ask, txn)?),
+            LeaderCall::FinalizeUpgrade(call) => LeaderAnswer::FinalizeUpgrade(self.draft_target(call, txn)?),
             LeaderCall::AllocateTimestamps(_)
             | LeaderCall::LookUp(_)
             | LeaderCall::ScanPage(_)
@@ -81,14 +81,14 @@ impl Serving {
     }
 
     /// Makes the checks that [`Serving::draft_write`] would make now.
-    pub(super) fn rehearse(&self, ask: Rehearse) -> Result<()> {
-        match ask {
+    pub(super) fn rehearse(&self, call: Rehearse) -> Result<()> {
+        match call {
             Rehearse::ChangeRegion(request) => self.check_change(&request, 0).map(drop),
-            Rehearse::PinRegions(ask) => self.pins_for(&ask).map(drop),
-            Rehearse::SetStoreState(ask) => self.change_state(ask.store_id, ask.state).map(drop),
-            Rehearse::ChangeSettings(ask) => {
-                self.check_settings(&ask)?;
-                settings::changed(&self.settings, ask, self.now.wall).map(drop)
+            Rehearse::PinRegions(call) => self.pins_for(&call).map(drop),
+            Rehearse::SetStoreState(call) => self.change_state(call.store_id, call.state).map(drop),
+            Rehearse::ChangeSettings(call) => {
+                self.check_settings(&call)?;
+                settings::changed(&self.settings, call, self.now.wall).map(drop)
             }
         }
     }

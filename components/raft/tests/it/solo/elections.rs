@@ -291,13 +291,13 @@ fn a_leader_that_slept_asks_before_it_steps_down() {
 /// Two pre-candidates with equal logs would each grant the other's request and split the vote.
 #[test]
 fn of_two_equal_rivals_one_gives_way() {
-    let ask = |id: u64, rival: u64| {
+    let call = |id: u64, rival: u64| {
         let mut solo = Solo::new(id, disk(&[1, 2, 3], &[1], 1));
         solo.group.campaign(solo.now);
         solo.settle();
         granted(&solo.step(rival, 2, vote_request(true, false, solo.group.last())))
     };
-    assert_eq!((ask(1, 2), ask(2, 1)), (Some(true), Some(false)));
+    assert_eq!((call(1, 2), call(2, 1)), (Some(true), Some(false)));
 }
 
 #[test]

@@ -125,7 +125,7 @@ fn stir(scene: &mut Scene, rng: &mut Rng, survivor: HostId) -> Result<(), Violat
 fn drain(scene: &mut Scene, host: HostId) -> Result<(), Violation> {
     let store_id = scene.world.store(host).expect("it runs").ident().store_id;
     let request = SetStoreState { store_id, state: StoreState::Draining, author: String::new() };
-    scene.ask(host, CallBody::Placement(request.into()), 5 * SECOND)?;
+    scene.call(host, CallBody::Placement(request.into()), 5 * SECOND)?;
     reach(scene, 120, |scene| scene.world.store(host).is_some_and(|store| store.regions().is_empty()))
 }
 

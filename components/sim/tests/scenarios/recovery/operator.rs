@@ -1,8 +1,8 @@
 //! An operator who arranges regions and recovers a cluster, while no invariant is checked.
 
 use placement::{
-    AllocateIds, Ask, ChangeRequest, FindRegion, GetAllStores, RegionChange, RegisterStore, RetireLostStore,
-    ScanRegions, SplitRequest,
+    AllocateIds, ChangeRequest, FindRegion, GetAllStores, PlacementRequest, RegionChange, RegisterStore,
+    RetireLostStore, ScanRegions, SplitRequest,
     core::recovery::{self, Refusal, Step},
 };
 use sim::{
@@ -44,10 +44,13 @@ fn apply(world: &mut World, plan: &RecoveryPlan, asked: HostId, seed: u64) {
         let orders = match last.insert(step).clone() {
             Step::Order { orders, .. } => orders,
             Step::Found(regions) => Vec::from_iter(
-                ask(world, asked, AllocateIds { count: regions.id_count() }).map(|id| regions.into_order(id)),
+                call_placement(world, asked, AllocateIds { count: regions.id_count() })
+                    .map(|id| regions.into_order(id)),
             ),
             Step::Retire(stores)
-                if stores.iter().all(|id| ask(world, asked, RetireLostStore { store_id: *id }).is_some()) =>
+                if stores
+                    .iter()
+                    .all(|id| call_placement(world, asked, RetireLostStore { store_id: *id }).is_some()) =>
             {
                 return;
             }
@@ -57,7 +60,9 @@ fn apply(world: &mut World, plan: &RecoveryPlan, asked: HostId, seed: u64) {
         for (store_id, order) in orders {
             let host = world.host_of(store_id).expect("it has answered");
             if let RecoveryOrder::Register(records) = order {
-                records.into_iter().for_each(|record| drop(ask(world, host, RegisterStore { record })));
+                records
+                    .into_iter()
+                    .for_each(|record| drop(call_placement(world, host, RegisterStore { record })));
             } else {
                 world.call(Site::Operator, host, CallBody::Recover(order));
             }
@@ -74,8 +79,8 @@ fn apply(world: &mut World, plan: &RecoveryPlan, asked: HostId, seed: u64) {
 /// Returns the surveys of the running stores, with the answers of placement.
 fn survey(world: &mut World) -> Vec<StoreSurvey> {
     let known = world.leader_of(RegionId::PLACEMENT).and_then(|(host, peer)| {
-        let stores = ask(world, host, GetAllStores { has_removed: true })?;
-        let routes = ask(world, host, ScanRegions::of(KeyRange::ALL))?;
+        let stores = call_placement(world, host, GetAllStores { has_removed: true })?;
+        let routes = call_placement(world, host, ScanRegions::of(KeyRange::ALL))?;
         let stores = stores.iter().map(|store| store.record.id).collect();
         let regions = routes.into_iter().map(|route| route.region).collect();
         Some((peer.peer.store_id, PlacementSurvey { stores, regions }))
@@ -105,7 +110,7 @@ pub(super) fn move_to(world: &mut World, region_id: RegionId, hosts: &[HostId]) 
         hosts.iter().filter_map(|host| Some(world.store(*host)?.ident().store_id)).collect();
     ids.sort();
     for _ in 0..30 {
-        ask(world, hosts[0], ChangeRequest::new(region_id, RegionChange::SetStores(ids.clone())));
+        call_placement(world, hosts[0], ChangeRequest::new(region_id, RegionChange::SetStores(ids.clone())));
         wait(world, 3 * SECOND);
         let region = world.leader_of(region_id).and_then(|(_, peer)| peer.region);
         let mut now: Vec<_> = region.iter().flat_map(|it| &it.peers).map(|peer| peer.store_id).collect();
@@ -130,11 +135,13 @@ pub(super) fn wait(world: &mut World, time: Duration) -> Vec<world::Answered> {
 }
 
 /// Repeats a request to placement until it succeeds.
-pub(super) fn must<C: Ask + Clone>(world: &mut World, host: HostId, request: C) -> C::Answer {
-    (0..60).find_map(|_| ask(world, host, request.clone())).unwrap_or_else(|| panic!("{}", show(world)))
+pub(super) fn must<C: PlacementRequest + Clone>(world: &mut World, host: HostId, request: C) -> C::Answer {
+    (0..60)
+        .find_map(|_| call_placement(world, host, request.clone()))
+        .unwrap_or_else(|| panic!("{}", show(world)))
 }
 
-fn ask<C: Ask>(world: &mut World, host: HostId, request: C) -> Option<C::Answer> {
+fn call_placement<C: PlacementRequest>(world: &mut World, host: HostId, request: C) -> Option<C::Answer> {
     let call = world.call(Site::Operator, host, CallBody::Placement(request.into()));
     let answered =
         wait(world, Duration::from_millis(500)).into_iter().find(|answered| answered.id == call)?;

@@ -135,10 +135,10 @@ impl Sweep {
     }
 
     fn means(&self, lock: &Lock) -> bool {
-        if let TxnCommand::Resolve(ask) = &self.command {
-            return ask.fates.iter().any(|status| status.start_ts == lock.start_ts);
+        if let TxnCommand::Resolve(request) = &self.command {
+            return request.fates.iter().any(|status| status.start_ts == lock.start_ts);
         }
-        matches!(&self.command, TxnCommand::Unlock(ask) if ask.start_ts == lock.start_ts && lock.kind == LockKind::Pessimistic)
+        matches!(&self.command, TxnCommand::Unlock(request) if request.start_ts == lock.start_ts && lock.kind == LockKind::Pessimistic)
     }
 }
 

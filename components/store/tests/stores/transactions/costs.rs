@@ -7,15 +7,15 @@ fn numbered(count: usize) -> Vec<String> {
 }
 
 fn of_all(start_ts: u64, names: &[String], kind: MutationKind) -> Prewrite {
-    let mut ask = prewrite(start_ts, &names.iter().map(String::as_str).collect::<Vec<_>>());
-    ask.mutations.iter_mut().for_each(|mutation| mutation.kind = kind);
-    ask
+    let mut request = prewrite(start_ts, &names.iter().map(String::as_str).collect::<Vec<_>>());
+    request.mutations.iter_mut().for_each(|mutation| mutation.kind = kind);
+    request
 }
 
 fn put_mebibyte(cluster: &mut Cluster, name: &str) {
-    let mut ask = Prewrite { is_one_phase: true, ..prewrite(5, &[name]) };
-    ask.mutations[0].value = vec![7; 1 << 20].into();
-    assert_eq!(outcome(cluster, TxnCommand::Prewrite(ask)).first_error(), None);
+    let mut request = Prewrite { is_one_phase: true, ..prewrite(5, &[name]) };
+    request.mutations[0].value = vec![7; 1 << 20].into();
+    assert_eq!(outcome(cluster, TxnCommand::Prewrite(request)).first_error(), None);
 }
 
 fn scan(ts: u64) -> Query {
@@ -34,20 +34,20 @@ fn scan(ts: u64) -> Query {
 fn locks_with_a_long_primary_take_many_entries() {
     let mut cluster = known(Cluster::with_much_memory());
     let (primary, for_update_ts) = (key(&"p".repeat(8_192)), Timestamp(20));
-    let ask = Prewrite {
+    let request = Prewrite {
         primary: primary.clone(),
         for_update_ts,
         is_async: true,
         ..of_all(20, &numbered(2_500), MutationKind::Put)
     };
     let first = LockKeys {
-        mutations: ask.mutations.clone(),
+        mutations: request.mutations.clone(),
         primary,
-        start_ts: ask.start_ts,
+        start_ts: request.start_ts,
         for_update_ts,
         ..LockKeys::default()
     };
-    for command in [TxnCommand::LockKeys(first), TxnCommand::Prewrite(ask)] {
+    for command in [TxnCommand::LockKeys(first), TxnCommand::Prewrite(request)] {
         let before = cluster.last_index(FIRST);
         assert_eq!(outcome(&mut cluster, command).first_error(), None);
         assert_eq!(cluster.last_index(FIRST).since(before), 3);
@@ -58,9 +58,9 @@ fn locks_with_a_long_primary_take_many_entries() {
 #[test]
 fn the_largest_batch_of_a_stock_client_may_have_the_longest_primary() {
     let is_too_large = |count| {
-        let ask =
+        let request =
             Prewrite { primary: key(&"p".repeat(8_192)), ..of_all(20, &numbered(count), MutationKind::Put) };
-        types::Request::from(TxnCommand::Prewrite(ask)).command.is_too_large()
+        types::Request::from(TxnCommand::Prewrite(request)).command.is_too_large()
     };
     assert_eq!([32_768, 65_536].map(is_too_large), [false, true]);
 }
@@ -70,9 +70,9 @@ fn one_phase_replaces_any_amount_of_values_of_version_2() {
     let (mut cluster, names) = (known_at(Cluster::with_much_memory(), ClusterVersion(2)), numbered(20));
     names.iter().for_each(|name| put_mebibyte(&mut cluster, name));
     cluster = known(cluster);
-    let ask = Prewrite { is_one_phase: true, ..of_all(20, &names, MutationKind::Delete) };
+    let request = Prewrite { is_one_phase: true, ..of_all(20, &names, MutationKind::Delete) };
     let committed = TxnOutcome::Prewritten { min_commit_ts: Timestamp::ZERO, commit_ts: Timestamp(21) };
-    assert_eq!(outcome(&mut cluster, TxnCommand::Prewrite(ask)), committed);
+    assert_eq!(outcome(&mut cluster, TxnCommand::Prewrite(request)), committed);
     assert_eq!(
         [scan(20), scan(21), locks(Timestamp::MAX)].map(|query| count(cluster.read(FIRST, query))),
         [20, 0, 0]
@@ -83,8 +83,8 @@ fn one_phase_replaces_any_amount_of_values_of_version_2() {
 fn the_answers_of_one_entry_are_bounded() {
     let mut cluster = known(Cluster::with_much_memory());
     put_mebibyte(&mut cluster, "a");
-    let TxnCommand::LockKeys(ask) = lock(20, 0) else { unreachable!() };
-    let command = TxnCommand::LockKeys(LockKeys { wants_values: true, ..ask });
+    let TxnCommand::LockKeys(request) = lock(20, 0) else { unreachable!() };
+    let command = TxnCommand::LockKeys(LockKeys { wants_values: true, ..request });
     cluster.hang(FIRST, "raft-0");
     let all: Vec<_> = (0..30).map(|_| start(&mut cluster, RegionId::FIRST, command.clone())).collect();
     cluster.resume(FIRST, "raft-0");

@@ -367,9 +367,9 @@ fn a_commit_of_large_values_takes_many_entries() {
     let names: Vec<_> = (0..script::by_tier(40, 200)).map(|at| format!("{at:03}")).collect();
     let names: Vec<_> = names.iter().map(String::as_str).collect();
     for name in &names {
-        let mut ask = Prewrite { primary: key(names[0]), ..prewrite(20, &[name]) };
-        ask.mutations[0].value = vec![7; 1 << 20].into();
-        assert_eq!(outcome(&mut cluster, TxnCommand::Prewrite(ask)).first_error(), None);
+        let mut request = Prewrite { primary: key(names[0]), ..prewrite(20, &[name]) };
+        request.mutations[0].value = vec![7; 1 << 20].into();
+        assert_eq!(outcome(&mut cluster, TxnCommand::Prewrite(request)).first_error(), None);
     }
     let before = cluster.last_index(FIRST);
     assert_eq!(outcome(&mut cluster, commit(&names)), TxnOutcome::Done);
@@ -395,34 +395,34 @@ fn waiters_get_a_lock_in_the_order_of_their_age() {
 fn a_transaction_that_comes_back_after_conflicts_keeps_its_place() {
     for comes_back in [true, false] {
         let mut cluster = three_stores();
-        let ask = |cluster: &mut Cluster, start_ts, ts| {
-            let TxnCommand::LockKeys(ask) = lock(start_ts, 900) else { unreachable!() };
+        let call = |cluster: &mut Cluster, start_ts, ts| {
+            let TxnCommand::LockKeys(call) = lock(start_ts, 900) else { unreachable!() };
             start(
                 cluster,
                 RegionId::FIRST,
-                TxnCommand::LockKeys(LockKeys { for_update_ts: Timestamp(ts), ..ask }),
+                TxnCommand::LockKeys(LockKeys { for_update_ts: Timestamp(ts), ..call }),
             )
         };
         outcome(&mut cluster, TxnCommand::Prewrite(prewrite(20, &["a"])));
-        let first = ask(&mut cluster, 21, 21);
+        let first = call(&mut cluster, 21, 21);
         outcome(&mut cluster, commit(&["a"]));
         assert!(!has_lock(&mut cluster, first));
-        let same = ask(&mut cluster, 21, 21);
+        let same = call(&mut cluster, 21, 21);
         assert!(!has_lock(&mut cluster, same));
         // Most transactions end at their first conflict, so that one delays nobody.
-        let other = ask(&mut cluster, 31, 31);
+        let other = call(&mut cluster, 31, 31);
         assert!(!is_open(&other) && has_lock(&mut cluster, other));
         outcome(&mut cluster, unlock(31));
 
-        let second = ask(&mut cluster, 21, 29);
+        let second = call(&mut cluster, 21, 29);
         assert!(!has_lock(&mut cluster, second));
-        let young = ask(&mut cluster, 32, 32);
+        let young = call(&mut cluster, 32, 32);
         cluster.advance(Duration::from_millis(100));
         let optimistic = start(&mut cluster, RegionId::FIRST, TxnCommand::Prewrite(prewrite(34, &["a"])));
         cluster.advance(Duration::from_millis(100));
         assert!(is_open(&young) && is_open(&optimistic));
         if comes_back {
-            let third = ask(&mut cluster, 21, 33);
+            let third = call(&mut cluster, 21, 33);
             assert!(has_lock(&mut cluster, third));
             outcome(&mut cluster, unlock(21));
         } else {

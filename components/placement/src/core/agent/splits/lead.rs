@@ -13,9 +13,9 @@ use crate::core::{
         split_state::{Ended, LedSplit, LedStage, check_request},
     },
     api::{Error, Result, SplitAt, SplitRequest},
-    ask::{RelayedChange, SplitRegions},
     limits::{CALL_DEADLINE, SPLIT_FIND_DEADLINE, SPLITS_ENDED_KEPT, SPLITS_RUNNING_MAX},
     protocol::{Caller, Response},
+    request::{RelayedChange, SplitRegions},
 };
 
 impl Agent {

@@ -16,15 +16,15 @@ use types::{RegionId, RegionRoute, StoreId};
 
 use super::{
     Agent,
-    pending::{Asker, Job, PendingCall},
+    pending::{Caller, Job, PendingCall},
     split_state::SplitJob,
     timing::Timing,
 };
 use crate::core::{
     api::{Error, Result, SplitRequest},
-    ask::{Ask, FindRegion, SplitRegions},
     limits::CALL_RESEND_AFTER,
     protocol::Message,
+    request::{FindRegion, PlacementRequest, SplitRegions},
 };
 
 impl Agent {
@@ -71,7 +71,7 @@ impl Agent {
             }
             Some(_) | None => {
                 timing.rest();
-                self.begin(Job::Find(FindRegion::Awaited { region_id, epoch: None }), Asker::Split(id));
+                self.begin(Job::Find(FindRegion::Awaited { region_id, epoch: None }), Caller::Split(id));
             }
         }
     }

@@ -12,9 +12,9 @@ use crate::core::{
         tests::{Bench, calls_of, found as found_by_placement_leader, peer, region, route},
     },
     api::SplitAt,
-    ask::{AllocateIds, LeaderAnswer, LeaderCall, LookUp},
     limits::{CALL_DEADLINE, CALL_RETRY_AFTER, SPLIT_FIND_DEADLINE, SPLIT_KEYS_MAX, SPLIT_PARTS_MAX},
     protocol::{Caller, Request, Response},
+    request::{AllocateIds, LeaderAnswer, LeaderCall, LookUp},
 };
 
 /// Returns store 1's agent, with a region that it leads and a block of ids.
@@ -27,7 +27,7 @@ fn bench() -> Bench {
 
 /// Gives the agent ids, from `first_id` on.
 fn lease(bench: &mut Bench, first_id: u64) {
-    let number = bench.ask(AllocateIds { count: 1 });
+    let number = bench.request(AllocateIds { count: 1 });
     let mut next_id = first_id;
     for (to, id, call) in calls_of(bench.round()) {
         let LeaderCall::AllocateIds(AllocateIds { count }) = call else { panic!("{call:?}") };
@@ -69,7 +69,7 @@ fn found_at(store: u64, version: u64) -> Response {
 #[test]
 fn a_region_that_is_led_here_is_split_with_ids_of_the_leased_block() {
     let mut bench = bench();
-    let number = bench.ask(split_at(&["g", "m"]));
+    let number = bench.request(split_at(&["g", "m"]));
     assert_eq!(splits_of(bench.round()), [], "the agent asks no other store");
     let (region_id, split) = bench.splits.pop().expect("the agent proposes no split");
     assert_eq!(
@@ -99,12 +99,12 @@ fn a_region_that_is_led_here_is_split_with_ids_of_the_leased_block() {
     assert_eq!(bench.answer_of(&number), Some(Ok(answer.clone())));
 
     // A request with the same change id is the same split, also with another key.
-    let again = bench.ask(SplitRequest { change_id: split.change_id, ..split_at(&["c"]) });
+    let again = bench.request(SplitRequest { change_id: split.change_id, ..split_at(&["c"]) });
     bench.round();
     assert!(bench.splits.is_empty());
     assert_eq!(bench.answer_of(&again), Some(Ok(answer)));
     let other = SplitRequest { change_id: split.change_id, region_id: RegionId(7), ..split_at(&["h"]) };
-    let other = bench.ask(other);
+    let other = bench.request(other);
     bench.round();
     assert!(matches!(bench.answer_of(&other), Some(Err(Error::Invalid(_)))));
 }
@@ -126,9 +126,9 @@ fn only_a_member_has_a_region_split() {
 fn a_repeated_request_joins_the_running_split() {
     let mut bench = bench();
     let named = SplitRequest { change_id: 77, ..split_at(&["g"]) };
-    let first = bench.ask(named.clone());
+    let first = bench.request(named.clone());
     bench.round();
-    let second = bench.ask(named.clone());
+    let second = bench.request(named.clone());
     let caller = Caller { store_id: StoreId(3), request_id: 9 };
     bench.agent.on_split_request(bench.now, caller, named);
     bench.round();
@@ -154,19 +154,19 @@ fn invalid_splits_are_refused_at_once() {
         SplitRequest { first_leader: Some(StoreId(3)), ..split_at(&["g"]) },
     ];
     for case in cases {
-        let number = bench.ask(case.clone());
+        let number = bench.request(case.clone());
         bench.round();
         assert!(matches!(bench.answer_of(&number), Some(Err(Error::Invalid(_)))), "{case:?}");
     }
     assert!(bench.splits.is_empty());
     bench.agent.settings.key_mode = KeyMode::Keyspaces;
-    let plain = bench.ask(split_at(&["g"]));
+    let plain = bench.request(split_at(&["g"]));
     bench.round();
     assert!(
         matches!(bench.answer_of(&plain), Some(Err(Error::Invalid(text))) if text.contains("memcomparable"))
     );
     let encoded = SplitRequest::new(RegionId(2), vec![memcomparable::encode_key(b"g")]);
-    bench.ask(encoded);
+    bench.request(encoded);
     bench.round();
     assert_eq!(bench.splits.len(), 1);
 }
@@ -175,7 +175,7 @@ fn invalid_splits_are_refused_at_once() {
 fn a_region_that_is_led_elsewhere_is_split_there() {
     let mut bench = Bench::new();
     lease(&mut bench, 5_000);
-    let number = bench.ask(split_at(&["g"]));
+    let number = bench.request(split_at(&["g"]));
     let (to, id, _) = calls_of(bench.round()).pop().expect("the agent does not ask the placement leader");
     let sent = bench.respond(to.0, id, found_at(3, 4));
     let (to, id, request) = splits_of(sent).pop().expect("the agent does not pass the request on");
@@ -213,7 +213,7 @@ fn an_epoch_that_was_only_found_gives_way_to_the_current_one() {
         })
     };
     let begin = |bench: &mut Bench, request: SplitRequest| {
-        let number = bench.ask(request);
+        let number = bench.request(request);
         let (to, id, _) = calls_of(bench.round()).pop().expect("the agent does not ask the placement leader");
         let sent = bench.respond(to.0, id, found_at(3, 4));
         (number, splits_of(sent).pop().expect("the agent does not pass the request on").1)
@@ -248,7 +248,7 @@ fn an_epoch_that_was_only_found_gives_way_to_the_current_one() {
 fn an_unknown_region_and_one_without_a_leader_differ() {
     let mut bench = Bench::new();
     lease(&mut bench, 5_000);
-    let number = bench.ask(split_at(&["g"]));
+    let number = bench.request(split_at(&["g"]));
     let (to, id, call) = calls_of(bench.round()).pop().expect("the agent does not ask the placement leader");
     // The region may be new, so the placement leader waits for its first report.
     assert_eq!(call, LookUp(FindRegion::Awaited { region_id: RegionId(2), epoch: None }).into());
@@ -257,7 +257,7 @@ fn an_unknown_region_and_one_without_a_leader_differ() {
 
     let mut bench = Bench::new();
     lease(&mut bench, 5_000);
-    let number = bench.ask(split_at(&["g"]));
+    let number = bench.request(split_at(&["g"]));
     let mut asked = calls_of(bench.round());
     for _ in 0..CALL_DEADLINE.as_millis() / 50 {
         if let Some((to, id, _)) = asked.pop() {
@@ -277,7 +277,7 @@ fn a_split_waits_for_its_ids() {
     let mut bench = Bench::new();
     bench.regions.set(region(2, "b", "t", 3), Some(peer(2)));
     let request = SplitRequest { change_id: 77, ..split_at(&["g"]) };
-    let number = bench.ask(request.clone());
+    let number = bench.request(request.clone());
     let (to, id, call) = calls_of(bench.round()).pop().expect("the agent leases no ids");
     assert!(bench.splits.is_empty());
     let LeaderCall::AllocateIds(_) = call else { panic!("{call:?}") };
@@ -299,7 +299,7 @@ fn a_split_waits_for_its_ids() {
 #[test]
 fn a_split_without_a_change_id_gets_one() {
     let mut bench = Bench::new();
-    bench.ask(split_at(&["g"]));
+    bench.request(split_at(&["g"]));
     let (to, id, call) = calls_of(bench.round()).pop().expect("the agent leases no ids");
     let LeaderCall::AllocateIds(_) = call else { panic!("{call:?}") };
     let ids = LeaderAnswer::AllocateIds(9_000);
@@ -314,7 +314,7 @@ fn a_split_without_a_change_id_gets_one() {
 #[test]
 fn leadership_that_is_lost_is_followed() {
     let mut bench = bench();
-    let number = bench.ask(split_at(&["g"]));
+    let number = bench.request(split_at(&["g"]));
     bench.round();
     let (_, split) = bench.splits.pop().expect("the agent proposes no split");
     bench.regions.set(region(2, "b", "t", 3), Some(led_by(3)));
@@ -369,7 +369,7 @@ fn region_on(stores: &[u64]) -> Region {
 #[test]
 fn the_leaders_store_finds_the_keys_of_a_split_without_any() {
     let mut bench = bench();
-    let number = bench.ask(evenly(SplitAt::Parts(2)));
+    let number = bench.request(evenly(SplitAt::Parts(2)));
     bench.round();
     assert_eq!((bench.searches.as_slice(), bench.splits.len()), (&[(77, RegionId(2), 2)][..], 0));
     of_sizer(&mut bench, Ok(found(3, &["g"])));
@@ -383,7 +383,7 @@ fn the_leaders_store_finds_the_keys_of_a_split_without_any() {
         SplitRegions { change_id: 77, regions: vec![region(2, "b", "g", 4), region(7, "g", "t", 4)] };
     assert_eq!(bench.answer_of(&number), Some(Ok(answer.clone())));
     // A request with the same change id is the same split, also with another number of parts.
-    let again = bench.ask(evenly(SplitAt::Parts(9)));
+    let again = bench.request(evenly(SplitAt::Parts(9)));
     bench.round();
     assert_eq!(bench.answer_of(&again), Some(Ok(answer)));
     assert_eq!((bench.searches.len(), bench.splits.len()), (1, 0));
@@ -403,7 +403,7 @@ fn voters_that_answer_take_turns_to_lead_several_parts() {
         region: four,
     };
     bench.agent.on_leads(vec![report], vec![]);
-    bench.ask(evenly(SplitAt::Parts(4)));
+    bench.request(evenly(SplitAt::Parts(4)));
     bench.round();
     assert_eq!(bench.searches, [(77, RegionId(2), 4)]);
     of_sizer(&mut bench, Ok(found(3, &["d", "g", "m"])));
@@ -421,7 +421,7 @@ fn a_suspected_store_leads_no_new_region() {
         let three = region_on(&[1, 2, 3]);
         bench.regions.set(three.clone(), three.find_peer_on(StoreId(1)));
         bench.agent.on_suspected(vec![StoreId(2)]);
-        bench.ask(SplitRequest { first_leader, ..evenly(SplitAt::Parts(4)) });
+        bench.request(SplitRequest { first_leader, ..evenly(SplitAt::Parts(4)) });
         bench.round();
         of_sizer(&mut bench, Ok(found(3, &["d", "g", "m"])));
         let (_, split) = bench.splits.pop().expect("the agent proposes no split");
@@ -443,7 +443,7 @@ fn a_region_that_cannot_be_divided_is_reported_with_the_reason() {
     for (answer, text) in cases {
         let mut bench = bench();
         let epoch = Some(Epoch { conf_version: 1, version: 3 });
-        let number = bench.ask(SplitRequest { epoch, ..evenly(SplitAt::Parts(2)) });
+        let number = bench.request(SplitRequest { epoch, ..evenly(SplitAt::Parts(2)) });
         bench.round();
         of_sizer(&mut bench, answer);
         assert!(bench.splits.is_empty());
@@ -453,7 +453,7 @@ fn a_region_that_cannot_be_divided_is_reported_with_the_reason() {
     }
     let mut bench = bench();
     for count in [0, 1, SPLIT_PARTS_MAX + 1] {
-        let number = bench.ask(evenly(SplitAt::Parts(count)));
+        let number = bench.request(evenly(SplitAt::Parts(count)));
         bench.round();
         assert!(
             matches!(bench.answer_of(&number), Some(Err(Error::Invalid(text))) if text.contains("2 to 256"))
@@ -468,7 +468,7 @@ fn keys_that_are_found_are_rounded_down_to_boundaries() {
     bench.agent.settings.key_mode = KeyMode::Keyspaces;
     let whole = Region { range: KeyRange::ALL, ..region(2, "", "", 3) };
     bench.regions.set(whole, Some(peer(2)));
-    bench.ask(evenly(SplitAt::Parts(3)));
+    bench.request(evenly(SplitAt::Parts(3)));
     bench.round();
     let key = memcomparable::encode_key(b"some key");
     let behind = |byte: u8| Bytes::from([&key[..], &[byte]].concat());
@@ -484,7 +484,7 @@ fn a_change_id_that_the_store_remembers_is_not_split_again() {
     let mut bench = bench();
     bench.regions.set(region(2, "b", "g", 5), Some(peer(2)));
     bench.regions.set(region(7, "g", "t", 5), Some(peer(7)));
-    let number = bench.ask(evenly(SplitAt::Parts(2)));
+    let number = bench.request(evenly(SplitAt::Parts(2)));
     bench.round();
     let last_split = Some((77, vec![Bytes::from("g")]));
     of_sizer(&mut bench, Ok(SplitKeysAnswer { last_split, ..found(5, &["d"]) }));
@@ -497,7 +497,7 @@ fn a_change_id_that_the_store_remembers_is_not_split_again() {
 fn callers_learn_that_the_search_for_keys_goes_on() {
     // Neither caller times out while the search goes on, and a repeated request joins it.
     let mut bench = bench();
-    let number = bench.ask(evenly(SplitAt::Parts(2)));
+    let number = bench.request(evenly(SplitAt::Parts(2)));
     let caller = Caller { store_id: StoreId(3), request_id: 9 };
     for _ in 0..20 {
         bench.agent.on_split_request(bench.now, caller, evenly(SplitAt::Parts(2)));
@@ -517,7 +517,7 @@ fn callers_learn_that_the_search_for_keys_goes_on() {
 
     let mut other = Bench::new();
     lease(&mut other, 5_000);
-    let number = other.ask(evenly(SplitAt::Parts(2)));
+    let number = other.request(evenly(SplitAt::Parts(2)));
     let (to, id, _) = calls_of(other.round()).pop().expect("the agent does not ask the placement leader");
     other.respond(to.0, id, found_at(3, 4));
     for _ in 0..20 {
@@ -534,13 +534,13 @@ fn callers_learn_that_the_search_for_keys_goes_on() {
 fn a_store_without_memory_for_more_regions_splits_none() {
     let mut bench = bench();
     bench.regions.set_room(1);
-    let number = bench.ask(split_at(&["g", "m"]));
+    let number = bench.request(split_at(&["g", "m"]));
     bench.round();
     match bench.answer_of(&number) {
         Some(Err(Error::Busy { reason })) => assert!(reason.contains("memory_limit"), "{reason}"),
         other => panic!("{other:?}"),
     }
-    bench.ask(split_at(&["g"]));
+    bench.request(split_at(&["g"]));
     bench.round();
     assert_eq!(bench.splits.len(), 1, "the store has memory for one more region");
 }

@@ -20,15 +20,15 @@ use types::{
 use super::*;
 use crate::core::{
     api::{Responder, Result, Timestamp},
-    ask::{
-        AllocateIds, AllocateTimestamps, Answer, Ask, FindRegion, GetCluster, GetStore, LeaderAnswer,
-        LeaderCall, RouteAnswer, ScanPage, ScanRegions,
-    },
     limits::{
         CALL_DEADLINE, CALL_RESEND_AFTER, HEARTBEAT_INTERVAL, PLACEMENT_LEADER_TERM_KEPT, REPORT_REGIONS_MAX,
         REPORT_RESEND_AFTER, SCAN_PAGE_REGIONS,
     },
     protocol::{OrphanPeer, StoreReport},
+    request::{
+        AllocateIds, AllocateTimestamps, Answer, FindRegion, GetCluster, GetStore, LeaderAnswer, LeaderCall,
+        PlacementRequest, RouteAnswer, ScanPage, ScanRegions,
+    },
     testing::identity,
 };
 
@@ -97,7 +97,7 @@ impl Locals for Regions {
 type Answers = Arc<Mutex<Vec<(u64, Result<Answer>)>>>;
 
 /// A call that a test has made, by the type of its request.
-pub(super) struct Asked<C>(u64, PhantomData<C>);
+pub(super) struct SentRequest<C>(u64, PhantomData<C>);
 
 pub(super) struct Bench {
     pub(super) agent: Agent,
@@ -197,19 +197,19 @@ impl Bench {
     }
 
     /// Makes a call and runs a round. Returns the call and the message that was sent for it.
-    fn call<C: Ask>(&mut self, call: C) -> (Asked<C>, Option<(StoreId, u64, LeaderCall)>) {
-        let asked = self.ask(call);
+    fn call<C: PlacementRequest>(&mut self, call: C) -> (SentRequest<C>, Option<(StoreId, u64, LeaderCall)>) {
+        let asked = self.request(call);
         let sent = calls_of(self.round()).pop();
         (asked, sent)
     }
 
     /// Makes a call.
-    pub(super) fn ask<C: Ask>(&mut self, call: C) -> Asked<C> {
+    pub(super) fn request<C: PlacementRequest>(&mut self, call: C) -> SentRequest<C> {
         self.call_count += 1;
         let (number, answers) = (self.call_count, Arc::clone(&self.answers));
         let responder = Responder::new(move |result| answers.lock().unwrap().push((number, result)));
         self.agent.on_call(self.now, call.into(), responder);
-        Asked(number, PhantomData)
+        SentRequest(number, PhantomData)
     }
 
     pub(super) fn respond(&mut self, from: u64, id: u64, response: Response) -> Vec<(StoreId, u64, Message)> {
@@ -222,7 +222,7 @@ impl Bench {
         self.respond(from, id, Response::Report(Box::new(answer)))
     }
 
-    pub(super) fn answer_of<C: Ask>(&self, asked: &Asked<C>) -> Option<Result<C::Answer>> {
+    pub(super) fn answer_of<C: PlacementRequest>(&self, asked: &SentRequest<C>) -> Option<Result<C::Answer>> {
         let answers = self.answers.lock().unwrap();
         let mut own = answers.iter().filter(|(of, _)| *of == asked.0).map(|(_, result)| result.clone());
         let first = own.next();

@@ -4,9 +4,9 @@ use types::{Goal, Pin, PinKind, PinTime, Region, RegionId};
 
 use crate::core::{
     api::{ChangeRequest, Error, RegionChange, Result},
-    ask::PinRegions,
     leader::serving::Serving,
     limits::SPLIT_KEYS_MAX,
+    request::PinRegions,
     scheduler::breaks,
 };
 
@@ -71,19 +71,20 @@ impl Serving {
     }
 
     /// Returns the pins that a request asks for, unless one of them cannot be met.
-    pub(in crate::core::leader) fn pins_for(&self, ask: &PinRegions) -> Result<Vec<(RegionId, Pin)>> {
-        if !(1..=SPLIT_KEYS_MAX).contains(&ask.region_ids.len()) {
+    pub(in crate::core::leader) fn pins_for(&self, request: &PinRegions) -> Result<Vec<(RegionId, Pin)>> {
+        if !(1..=SPLIT_KEYS_MAX).contains(&request.region_ids.len()) {
             return Err(Error::Invalid(format!("name from 1 to {SPLIT_KEYS_MAX} regions")));
         }
         let mut pins = Vec::new();
-        for id in &ask.region_ids {
+        for id in &request.region_ids {
             let region = self.find_region(*id).ok_or(Error::RegionNotFound(*id))?;
-            for kind in
-                PinKind::ALL.into_iter().filter(|kind| ask.kinds.is_empty() || ask.kinds.contains(kind))
+            for kind in PinKind::ALL
+                .into_iter()
+                .filter(|kind| request.kinds.is_empty() || request.kinds.contains(kind))
             {
                 let leader = self.soft.leader_store(region).filter(|_| kind == PinKind::Leader);
-                let pin = self.new_pin(kind, leader, ask.time, &ask.author);
-                if ask.time != PinTime::NONE {
+                let pin = self.new_pin(kind, leader, request.time, &request.author);
+                if request.time != PinTime::NONE {
                     self.check_steady(region, &pin)?;
                     // The request has no other effect than its pins, so it demands them.
                     self.check_pin(region, &pin, PinTime::UntilReleased)?;

@@ -9,9 +9,9 @@ use types::{Feature, Pin, PinKind, PinTime, Region, RegionId, StoreId, WallTime}
 use super::{serving::Serving, transact::Transaction};
 use crate::core::{
     api::Result,
-    ask::{LeaderAnswer, PinRegions},
     directory::Replacement,
     operation::Operation,
+    request::{LeaderAnswer, PinRegions},
     rows::Row,
 };
 
@@ -39,11 +39,15 @@ impl Serving {
     }
 
     /// Pins or releases regions. `None`: the request waits for the commit.
-    pub(super) fn draft_pins(&self, ask: &PinRegions, txn: &mut Transaction) -> Result<Option<LeaderAnswer>> {
-        if txn.changes_stores() || ask.region_ids.iter().any(|id| txn.has_order_for(*id)) {
+    pub(super) fn draft_pins(
+        &self,
+        request: &PinRegions,
+        txn: &mut Transaction,
+    ) -> Result<Option<LeaderAnswer>> {
+        if txn.changes_stores() || request.region_ids.iter().any(|id| txn.has_order_for(*id)) {
             return Ok(None);
         }
-        self.pins_for(ask)?.into_iter().for_each(|(id, pin)| self.draft_pin(id, pin, ask.time, txn));
+        self.pins_for(request)?.into_iter().for_each(|(id, pin)| self.draft_pin(id, pin, request.time, txn));
         Ok(Some(LeaderAnswer::PinRegions(())))
     }
 

@@ -25,13 +25,13 @@ use super::{
 };
 use crate::core::{
     api::{Error, Result},
-    ask::{Verdict, Verification, VerifyRegion},
     directory::Replacement,
     limits::{
         GOAL_REPEAT_INTERVAL, SCRUB_DEADLINE, SCRUB_PAUSE_MAX, SCRUB_SKIPS_MAX, SCRUBS_RUNNING_MAX,
         VERDICT_LIFE, VERDICTS_MAX,
     },
     protocol::Order,
+    request::{Verdict, Verification, VerifyRegion},
     rows::{Row, Verified},
 };
 

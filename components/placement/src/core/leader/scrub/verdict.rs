@@ -8,7 +8,7 @@ use super::{
     judge::{Judgement, judge},
 };
 use crate::core::{
-    ask::Verdict,
+    request::Verdict,
     rows::{Row, Verified},
 };
 

@@ -61,7 +61,10 @@ impl Cluster {
         }
     }
 
-    pub(super) fn call<C: Ask + Into<LeaderCall>>(&mut self, call: C) -> Result<C::Answer, Error> {
+    pub(super) fn call<C: PlacementRequest + Into<LeaderCall>>(
+        &mut self,
+        call: C,
+    ) -> Result<C::Answer, Error> {
         self.bench.call(&mut self.group, call)
     }
 

@@ -23,12 +23,12 @@ use types::{
 use super::*;
 use crate::core::{
     api::Timestamp,
-    ask::{
-        AllocateIds, AllocateTimestamps, Answer, Ask, FindRegion, GetAllStores, GetStore, LeaderAnswer,
-        LeaderCall, LookUp, RegisterStore, ScanPage,
-    },
     limits::STORE_LIVE_WITHIN,
     protocol::{RegionGoal, ReportAnswer, StoreReport},
+    request::{
+        AllocateIds, AllocateTimestamps, Answer, FindRegion, GetAllStores, GetStore, LeaderAnswer,
+        LeaderCall, LookUp, PlacementRequest, RegisterStore, ScanPage,
+    },
     rows::RowKey,
     testing::{Group, identity},
 };
@@ -131,7 +131,7 @@ impl Bench {
         self.request_id
     }
 
-    pub(super) fn call<C: Ask + Into<LeaderCall>>(
+    pub(super) fn call<C: PlacementRequest + Into<LeaderCall>>(
         &mut self,
         group: &mut Group,
         call: C,

@@ -5,11 +5,11 @@ use types::{ClusterVersion, StoreState};
 use super::{cluster::Cluster, *};
 use crate::core::{
     api::{ChangeRequest, RegionChange, ScatterRequest},
-    ask::{Call, CancelOperation, ChangeSettings, FinalizeUpgrade, RetireLostStore, SetStoreState},
     limits::{
         OPERATIONS_ENDED_KEPT, SCATTER_GROUP_BYTES_MAX, SCATTER_REGIONS_MAX, STORE_UNHEARD_KEPT,
         STORES_UNHEARD_MAX,
     },
+    request::{Call, CancelOperation, ChangeSettings, FinalizeUpgrade, RetireLostStore, SetStoreState},
 };
 
 fn after(commands: &str) -> Cluster {

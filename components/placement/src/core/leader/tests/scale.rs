@@ -14,9 +14,9 @@ use types::StoreState;
 
 use super::*;
 use crate::core::{
-    ask::ChangeSettings,
     limits::REPORT_REGIONS_MAX,
     protocol::{BusyRegion, Order, Spread, Traffic},
+    request::ChangeSettings,
     rows::Row,
 };
 

@@ -32,8 +32,8 @@ use types::{PinKind, PinTime, StoreState};
 use super::{cluster::Cluster, show::list, *};
 use crate::core::{
     api::{ChangeRequest, RegionChange, ScatterRequest},
-    ask::{CancelOperation, ChangeSettings, PinRegions, SetStoreState},
     protocol::{OrphanPeer, ReportAnswer},
+    request::{CancelOperation, ChangeSettings, PinRegions, SetStoreState},
     scheduler::voters_of,
 };
 
@@ -70,7 +70,7 @@ impl Cluster {
         Ok(output)
     }
 
-    /// Runs a command. Those that have an output go on to [`Cluster::ask`].
+    /// Runs a command. Those that have an output go on to [`Cluster::query`].
     fn act(&mut self, words: &[&str]) -> Output {
         match words {
             ["founded"] => *self = Cluster::bootstrapped(),
@@ -128,12 +128,12 @@ impl Cluster {
                 })?;
             }
             ["upgrade"] => self.upgrade()?,
-            _ => return self.scrub(words).unwrap_or_else(|| self.ask(words)),
+            _ => return self.scrub(words).unwrap_or_else(|| self.query(words)),
         }
         Ok(Vec::new())
     }
 
-    fn ask(&mut self, words: &[&str]) -> Output {
+    fn query(&mut self, words: &[&str]) -> Output {
         let line = match words {
             ["repeat", count, commands @ ..] => {
                 let line = commands.join(" ").replace(',', ";");

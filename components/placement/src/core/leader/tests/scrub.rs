@@ -8,8 +8,8 @@ use super::{
     *,
 };
 use crate::core::{
-    ask::{Verdict, VerifyRegion},
     protocol::Order,
+    request::{Verdict, VerifyRegion},
 };
 
 #[derive(Default)]

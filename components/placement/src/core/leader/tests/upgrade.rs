@@ -3,7 +3,7 @@
 use types::{ClusterSettings, ClusterVersion};
 
 use super::{cluster::Cluster, *};
-use crate::core::{ask::FinalizeUpgrade, rows::Row};
+use crate::core::{request::FinalizeUpgrade, rows::Row};
 
 const OLD: ClusterVersion = ClusterVersion(1);
 const NEW: ClusterVersion = ClusterVersion::LATEST;
@@ -161,9 +161,9 @@ fn a_target_that_an_old_placement_leader_drops_only_ends_the_attempt() {
 
 #[test]
 fn a_binary_that_has_dropped_the_active_version_does_not_join() {
-    let mut ask = applicant(NEW);
-    ask.record.cluster_version_min = NEW;
-    assert!(refusal(Cluster::restarted().call(ask)).contains("the cluster needs version 1"));
+    let mut request = applicant(NEW);
+    request.record.cluster_version_min = NEW;
+    assert!(refusal(Cluster::restarted().call(request)).contains("the cluster needs version 1"));
 }
 
 #[test]

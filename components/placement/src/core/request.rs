@@ -18,7 +18,7 @@ use super::api::{
 };
 
 /// A request to placement. Every store takes every one of them.
-pub trait Ask: Into<Call> {
+pub trait PlacementRequest: Into<Call> {
     type Answer: 'static;
 
     /// Wraps an answer for a mailbox or a message, which take answers to any request.
@@ -91,7 +91,7 @@ macro_rules! calls {
                 }
             }
 
-            impl Ask for $request {
+            impl PlacementRequest for $request {
                 type Answer = $answer;
 
                 fn wrap(answer: $answer) -> Answer {
@@ -469,6 +469,3 @@ fn mixed_up() -> Error {
     let reason = "placement sent the answer to another request: do all stores run the same version?";
     Error::Unavailable { reason: reason.to_owned() }
 }
-
-#[deprecated = "use `RouteAnswer`"]
-pub type Found = RouteAnswer;
