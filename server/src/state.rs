@@ -43,7 +43,7 @@ pub(crate) const VERSION: &str = env!("CARGO_PKG_VERSION");
 /// The store's ledger, once the store runs. Before that, requests are small.
 pub(crate) type LedgerSlot = Arc<OnceLock<Arc<Ledger>>>;
 
-/// The oldest transaction with a lock at the janitor's last look, and its age then.
+/// The oldest transaction with a lock at the lock resolver's last look, and its age then.
 pub(crate) type OldestLock = Arc<Mutex<Option<(Timestamp, Duration)>>>;
 
 /// The phase of the process, from its start to its end.

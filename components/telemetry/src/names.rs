@@ -96,7 +96,7 @@ metrics! {
     TXN_CONFLICTS = "sheaf_txn_conflicts_total", Counter, [], "Prewrites and requests for pessimistic locks that met a lock or a newer version.";
     TXN_LOCK_WAITS = "sheaf_txn_lock_waits_total", Counter, [], "Requests that have waited for a lock.";
     TXN_DEADLOCKS = "sheaf_txn_deadlocks_total", Counter, [], "Waits for a lock that were ended because of a deadlock.";
-    TXN_EXPIRED_LOCKS = "sheaf_txn_expired_locks_total", Counter, [], "Locks of dead clients that this store's janitor has ended.";
+    TXN_EXPIRED_LOCKS = "sheaf_txn_expired_locks_total", Counter, [], "Locks of dead clients that this store's lock resolver has ended.";
     TXN_COLLECTED = "sheaf_txn_collected_total", Counter, [], "Old versions and marks of rollbacks that this store has removed as a leader.";
     TXN_SAFE_POINT_LAG = "sheaf_txn_safe_point_lag_seconds", Gauge, [], "Time by which the removal of old versions is behind the setting version_life.";
 

@@ -148,7 +148,7 @@ impl Caller {
             return Err(self.refuse(method, "prefix", text));
         }
         let is_cleanup = command.txn().is_some_and(|command| command.size_effect() != SizeEffect::Writes);
-        self.check_janitor(method, is_cleanup)?;
+        self.check_lock_resolver(method, is_cleanup)?;
         if let Command::Txn(command) = &mut command
             && let Some(Targets::Ranges(ranges)) = command.targets_mut()
         {
@@ -160,15 +160,15 @@ impl Caller {
     /// Returns a query if the caller may use all of its keys.
     pub(crate) fn permit_read(&self, method: &str, query: convert::Result<Query>) -> Result<Query, String> {
         let mut query = query.map_err(|error| error.to_string())?;
-        self.check_janitor(method, matches!(query.txn(), Some(TxnQuery::Locks(_))))?;
+        self.check_lock_resolver(method, matches!(query.txn(), Some(TxnQuery::Locks(_))))?;
         if let Query::Txn(query) = &mut query {
             query.ranges_mut().into_iter().for_each(|ranges| self.cut(ranges));
         }
         self.check_keys(method, |on_key, on_range| query.change_keys(on_key, on_range)).map(|()| query)
     }
 
-    /// Lets a store's certificate make only the requests with which its janitor cleans up.
-    fn check_janitor(&self, method: &str, is_cleanup: bool) -> Result<(), String> {
+    /// Lets a store's certificate make only the requests with which its lock resolver cleans up.
+    fn check_lock_resolver(&self, method: &str, is_cleanup: bool) -> Result<(), String> {
         if is_cleanup || self.rights.role != Some(AccessRole::Store) {
             return Ok(());
         }

@@ -14,7 +14,7 @@ pub(crate) enum Rule {
 }
 
 const USE: Rule = Rule::For(&[Client, Operator]);
-/// A store's janitor ends locks as a client does.
+/// A store's lock resolver ends locks as a client does.
 const CLEAN: Rule = Rule::For(&[Client, Operator, Store]);
 /// Stores look at one another to answer readers.
 const LOOK: Rule = Rule::For(&[Reader, Operator, Store]);

@@ -32,8 +32,8 @@ use crate::{
     data_dir::DataDir,
     exit,
     failure::{Code, Failure, Result},
-    janitor,
     listener::{self, Connections},
+    lock_resolver,
     log::{Log, last_words},
     operator, service, spool,
     state::{Phase, State},
@@ -175,13 +175,13 @@ async fn run(
 /// Starts the background jobs of a store that serves, each with the parts that it uses.
 fn spawn_jobs(state: &State) {
     let running = Arc::clone(state.running().expect("the store is open"));
-    let process = janitor::Process {
+    let process = lock_resolver::Process {
         running: Arc::clone(&running),
         client: Arc::clone(&state.client),
         settings: state.access.settings.subscribe(),
         oldest_lock: Arc::clone(&state.oldest_lock),
     };
-    tokio::spawn(janitor::run(process, state.reached(Phase::Draining)));
+    tokio::spawn(lock_resolver::run(process, state.reached(Phase::Draining)));
     tokio::spawn(history::keep(Arc::clone(&state.history), Arc::clone(&state.data_dir)));
     tokio::spawn(operator::findings::watch(running, state.address.clone(), state.credentials.clone()));
 }

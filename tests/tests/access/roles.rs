@@ -38,7 +38,7 @@ fn allowed(path: &str) -> &'static [&'static str] {
         _ if has(&["Health/", "livez", "readyz"]) => &CALLERS,
         _ if has(&["StoreTransport/", "RegisterStore", "Survey", "Order"]) => &["store-1"],
         _ if has(&["/Init", "ListAudit", "ListLocks"]) => &["store-1", "operator"],
-        // A store's janitor is a client.
+        // A store's lock resolver is a client.
         _ if has(&["BatchCommands", "GetMembers", "/Tso", "/ScanRegions"]) || path.ends_with("/GetStore") => {
             &["store-1", "client", "operator"]
         }

@@ -63,7 +63,7 @@ async fn a_deadlock_over_three_stores_ends_one_transaction() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_janitor_finishes_what_dead_clients_have_decided_and_rolls_back_the_rest() -> Result<()> {
+async fn the_lock_resolver_finishes_what_dead_clients_have_decided_and_rolls_back_the_rest() -> Result<()> {
     let (cluster, client) = divided(3).await?;
     let send = async |prewrite| step(&client, TxnCommand::Prewrite(prewrite)).await;
     let asynchronous = |start_ts, key: &str, primary: &str, other: &str| Prewrite {

@@ -372,7 +372,7 @@ pub struct ChangeSettings {
 pub struct MoveSafePoints {
     /// It stops at the oldest service.
     pub txn: txn::Timestamp,
-    /// It stops at `txn`. Only a janitor names it, once it has ended the locks up to it.
+    /// It stops at `txn`. Only the GC coordinator names it, once it has ended the locks up to it.
     pub gc: txn::Timestamp,
     /// Not empty: the service whose safe point is set first, unless that is below `txn`.
     pub service: String,

@@ -21,7 +21,7 @@ impl Stores for Port {
         ready(Ok(Restores::default()))
     }
 
-    /// The transactions' janitor does the work, over its own port.
+    /// The transactions' lock resolver does the work, over its own port.
     async fn settle(&self, range: &KeyRange) -> Result<Option<(KeyRange, Timestamp)>> {
         let (caller, answer) = oneshot::channel();
         self.order(Order::Settle(caller));

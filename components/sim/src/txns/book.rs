@@ -62,7 +62,7 @@ impl Book {
 
     /// Takes the status that a primary has shown.
     pub(super) fn on_status(&mut self, start_ts: Timestamp, commit_ts: Timestamp) {
-        // Another janitor may have asked first, and let the versions go.
+        // Another GC coordinator may have asked first, and let the versions go.
         if self.primaries.remove(&start_ts).is_some() {
             self.on_status(start_ts, commit_ts);
         }

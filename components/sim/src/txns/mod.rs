@@ -1,7 +1,7 @@
 //! Transactions, with the production code of `client::core::txn` over the simulated network, beside the raw clients.
 //!
 //! Clients of every commit mode move money, lock keys, die and freeze. Some commit as stock clients do, and one is faulty.
-//! The stores' janitors end expired locks, and raise the
+//! The stores' lock resolvers end expired locks, and raise the
 //! safe points to a few seconds ago.
 
 mod bank;
@@ -9,7 +9,7 @@ mod book;
 mod client;
 mod faulty;
 mod invariants;
-mod janitors;
+mod lock_resolvers;
 mod stock;
 
 use std::{
@@ -38,7 +38,7 @@ use self::{
     book::Book,
     client::SimClient,
     invariants::{Answers, Watch},
-    janitors::Janitors,
+    lock_resolvers::LockResolvers,
 };
 use crate::{
     backups::POLL,
@@ -59,7 +59,7 @@ pub struct Txns {
     calls: BTreeMap<CallId, Sender<AnswerBody>>,
     sleepers: BTreeMap<u64, Sender<()>>,
     watch: Watch,
-    janitors: Janitors,
+    lock_resolvers: LockResolvers,
 }
 
 /// The state that all tasks share.
@@ -113,7 +113,7 @@ impl Txns {
             calls: BTreeMap::new(),
             sleepers: BTreeMap::new(),
             watch: Watch::default(),
-            janitors: Janitors::default(),
+            lock_resolvers: LockResolvers::default(),
         }
     }
 
@@ -213,7 +213,7 @@ impl Txns {
 
     /// Runs the tasks until all wait for the world, and carries out their orders.
     fn advance(&mut self, world: &mut World) -> Result<(), Violation> {
-        self.janitors.follow(world, &self.shared);
+        self.lock_resolvers.follow(world, &self.shared);
         let mut versions = world.hosts().filter_map(|host| Some(world.store(host)?.cluster_version()));
         self.shared.was_version_2.update(|was| {
             was || versions.any(|it| it.has(Feature::Transactions) && !it.has(Feature::LockHeads))
@@ -285,7 +285,7 @@ async fn work(shared: Rc<Shared>) {
     shared.working_count.update(|count| count - 1);
 }
 
-/// Gives versions a short life. After the clients have stopped, waits until the janitors have done away with all that they left.
+/// Gives versions a short life. After the clients have stopped, waits until the lock resolvers have done away with all that they left.
 async fn await_sweep(shared: Rc<Shared>) {
     let (client, _) = SimClient::new(&shared, &Rc::default(), u64::MAX);
     let version_life = Some(Duration::from_secs(shared.pick(&[5, 5, 8])));

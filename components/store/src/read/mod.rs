@@ -247,7 +247,7 @@ impl ReadWorker {
             check_peer(store_id, state.peer, &request.context)?;
             let route = find_route(state, &request.context, now, &self.shared.health)?;
             state.was_read |= route.needs_lease();
-            // Else the janitor's scans would keep every region from being merged.
+            // Else the lock resolver's scans would keep every region from being merged.
             state.was_used |= !matches!(request.query.txn(), Some(TxnQuery::Locks(_)));
             state.has_replica_readers |= request.context.replica_read.is_some();
             Ok(route)

@@ -19,7 +19,7 @@ pub(crate) fn rest_of(
     responder: Responder<Outcome>,
 ) -> Proposal {
     let responder = if let (TxnCommand::Prewrite(_), TxnCommand::Commit(commit)) = (command, &rest) {
-        // Its locks are committed. Readers take their values, and a janitor ends those that the rest leaves.
+        // Its locks are committed. Readers take their values, and a lock resolver ends those that the rest leaves.
         let outcome = TxnOutcome::Prewritten { min_commit_ts: Timestamp::ZERO, commit_ts: commit.commit_ts };
         Responder::new(move |_| responder.reply(Ok(outcome.into())))
     } else if command.locking_ts().is_some() {

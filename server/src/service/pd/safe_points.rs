@@ -1,4 +1,4 @@
-//! The calls about safe points. A client moves only the one below which reads are refused. Old versions go when the janitor has
+//! The calls about safe points. A client moves only the one below which reads are refused. Old versions go when the GC coordinator has
 //! ended the locks below it, whatever the client has done about them.
 
 use std::time::Duration;

@@ -5,12 +5,12 @@
 //! | `transaction.rs` | reads, and keeps writes |
 //! | `commit.rs` | commits them |
 //! | `resolve.rs` | ends the locks of other transactions |
-//! | `janitor.rs` | does that in each store, and advances the safe points |
+//! | `lock_resolver.rs` | does that in each store, and as GC coordinator advances the safe points |
 //! | `stock.rs` | keeps the crate `tikv-client` from ending half of a transaction |
 //! | `work.rs` | divides a step into regions |
 
 mod commit;
-pub mod janitor;
+pub mod lock_resolver;
 mod resolve;
 mod stock;
 mod transaction;
@@ -23,6 +23,8 @@ use types::{
     txn::{Heartbeat, KeyError, Timestamp, TxnAnswer, TxnCommand, TxnOutcome, TxnQuery},
 };
 
+/// A deprecated name of [`lock_resolver`].
+pub use self::lock_resolver as janitor;
 pub use self::{
     resolve::{Patience, end_expired, end_transaction, sweep},
     stock::{guard, needs_guard},
@@ -57,7 +59,7 @@ pub trait Cluster {
 
     fn sleep(&self, time: Duration) -> impl Future<Output = ()>;
 
-    /// Carries out a command in the background. If it fails, readers or janitors do its work.
+    /// Carries out a command in the background. If it fails, readers or lock resolvers do its work.
     fn detach(&self, command: TxnCommand);
 
     /// Runs [`keep_alive`] in the background.

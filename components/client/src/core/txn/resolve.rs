@@ -1,4 +1,4 @@
-//! The end of other transactions' locks. Readers, writers, janitors and backups all use this one procedure.
+//! The end of other transactions' locks. Readers, writers, lock resolvers and backups all use this one procedure.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -1,4 +1,4 @@
-//! The janitor of each simulated process. It begins and ends with its process, and does not run while that is paused.
+//! The lock resolver of each simulated process. It begins and ends with its process, and does not run while that is paused.
 //!
 //! Before versions may go, the simulator asks the primaries for all statuses, which must be those that clients were told.
 
@@ -13,7 +13,7 @@ use std::{
 
 use client::core::txn::{
     Cluster,
-    janitor::{self, Failure, OwnStore},
+    lock_resolver::{self, Failure, OwnStore},
 };
 use futures::task::AtomicWaker;
 use placement::MoveSafePoints;
@@ -26,9 +26,9 @@ use types::{
 use super::{Shared, client::SimClient};
 use crate::world::{HostId, KnownSettings, World};
 
-/// The janitors, by machine and its number of starts.
+/// The lock resolvers, by machine and its number of starts.
 #[derive(Default)]
-pub(super) struct Janitors(BTreeMap<(HostId, u64), Rc<Switch>>);
+pub(super) struct LockResolvers(BTreeMap<(HostId, u64), Rc<Switch>>);
 
 #[derive(Default)]
 struct Switch {
@@ -45,8 +45,8 @@ struct Process {
     last_points: RefCell<SafePoints>,
 }
 
-impl Janitors {
-    /// Lets the janitors share the state of their processes.
+impl LockResolvers {
+    /// Lets the lock resolvers share the state of their processes.
     pub(super) fn follow(&mut self, world: &World, shared: &Rc<Shared>) {
         self.0.retain(|&(host, generation), switch| {
             let has_ended =
@@ -73,7 +73,7 @@ impl Process {
     fn start(self) -> Rc<Switch> {
         let (shared, switch) = (Rc::clone(&self.shared), Rc::<Switch>::default());
         let (own, mut work) =
-            (Rc::clone(&switch), Box::pin(async move { janitor::run(&self, KeyRange::ALL).await }));
+            (Rc::clone(&switch), Box::pin(async move { lock_resolver::run(&self, KeyRange::ALL).await }));
         shared.spawn(poll_fn(move |context| {
             own.waker.register(context.waker());
             match (own.has_ended.get(), own.is_paused.get()) {

@@ -1,10 +1,10 @@
-//! The store as its janitor sees it. [`janitor`] makes the decisions.
+//! The store as its lock resolver sees it. [`lock_resolver`] makes the decisions.
 
 use std::{sync::Arc, time::Duration};
 
 use client::{
     Client,
-    core::txn::janitor::{self, Failure, OwnStore},
+    core::txn::lock_resolver::{self, Failure, OwnStore},
 };
 use placement::MoveSafePoints;
 use telemetry::names;
@@ -16,7 +16,7 @@ use types::{
 
 use crate::state::{LazyClient, OldestLock, Running};
 
-/// The parts of the process that the janitor uses.
+/// The parts of the process that the lock resolver uses.
 pub(crate) struct Process {
     pub(crate) running: Arc<Running>,
     pub(crate) client: Arc<LazyClient>,
@@ -29,7 +29,7 @@ pub(crate) async fn run(process: Process, stop: impl Future<Output = ()>) {
     let Some(range) = process.running.key_mode.txn_range() else { return };
     tokio::select! {
         () = stop => {}
-        () = Box::pin(janitor::run(&process, range)) => {}
+        () = Box::pin(lock_resolver::run(&process, range)) => {}
     }
 }
 
@@ -79,6 +79,6 @@ impl OwnStore for Process {
 
     /// `sheaf check` names what stays, so a failure is no warning.
     fn on_failure(&self, error: &Failure) {
-        tracing::debug!(%error, "the janitor leaves work for its next round");
+        tracing::debug!(%error, "the lock resolver leaves work for its next round");
     }
 }

@@ -1,5 +1,5 @@
-//! The janitor of a store with transactions. It ends the locks of dead clients in the regions that the store leads. On the store
-//! that leads placement it also advances the safe points. It does both as a client would.
+//! The lock resolver of a store with transactions. It ends the locks of dead clients in the regions that the store leads. On the store
+//! that leads placement it is also the GC coordinator, which advances the safe points. It does both as a client would.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -36,7 +36,7 @@ const UNDER_WAY_MAX: usize = 1_024;
 /// The reason why work is left for the next round.
 pub type Failure = Box<dyn Error + Send + Sync>;
 
-/// The store in which a janitor works.
+/// The store in which a lock resolver works.
 pub trait OwnStore {
     type Client: Cluster;
 
