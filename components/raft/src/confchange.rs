@@ -82,12 +82,18 @@ impl<'a> Changer<'a> {
     /// Returns the peer that should take over the leadership from `leader` before the voters change to those of `goal`:
     /// one that votes before and after. Returns `None` if `leader` stays a voter, or if no peer votes in both.
     #[must_use]
-    pub fn heir(&self, goal: &[Peer], leader: PeerId) -> Option<PeerId> {
+    pub fn transferee(&self, goal: &[Peer], leader: PeerId) -> Option<PeerId> {
         if votes(goal, leader) {
             return None;
         }
         let both = |peer: &&Peer| votes(&self.present.peers, peer.id) && votes(goal, peer.id);
         goal.iter().find(both).map(|peer| peer.id)
+    }
+
+    #[deprecated = "use `transferee`"]
+    #[must_use]
+    pub fn heir(&self, goal: &[Peer], leader: PeerId) -> Option<PeerId> {
+        self.transferee(goal, leader)
     }
 
     /// Checks that `next` may follow the present configuration, which must not be joint: only its leader leaves or
@@ -219,11 +225,11 @@ mod tests {
     }
 
     #[test]
-    fn the_heir_votes_before_and_after() {
+    fn the_transferee_votes_before_and_after() {
         let present = of(&[1, 2, 3], &[4, 5]);
         let changer = Changer::new(&present);
-        assert_eq!(changer.heir(&peers(&[1, 4, 5], &[]), PeerId(2)), Some(PeerId(1)));
-        assert_eq!(changer.heir(&peers(&[2, 4, 5], &[]), PeerId(2)), None);
-        assert_eq!(changer.heir(&peers(&[4, 5], &[]), PeerId(2)), None);
+        assert_eq!(changer.transferee(&peers(&[1, 4, 5], &[]), PeerId(2)), Some(PeerId(1)));
+        assert_eq!(changer.transferee(&peers(&[2, 4, 5], &[]), PeerId(2)), None);
+        assert_eq!(changer.transferee(&peers(&[4, 5], &[]), PeerId(2)), None);
     }
 }

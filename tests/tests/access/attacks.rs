@@ -36,12 +36,12 @@ async fn a_store_cannot_speak_for_another() -> Result<()> {
     cluster.whole(3).await?;
     let cluster_id = cluster.status().await?.settings.context("settings")?.cluster_id;
     let (to_store_id, victim) = (cluster.store_id(0).await?, cluster.store_id(1).await?);
-    cluster.cert(&format!("store heir --hosts 127.0.0.1 --id {victim}"))?;
+    cluster.cert(&format!("store successor --hosts 127.0.0.1 --id {victim}"))?;
     cluster.cert("store pinned --hosts 127.0.0.1 --id 77")?;
     let hello = HelloRequest { hello: Some(Hello { cluster_id, store_id: victim, ..Hello::default() }) };
     let greet =
         async |channel| unary(&channel, "/sheaf.raft.v1.StoreTransport/Hello", hello.encode_to_vec()).await;
-    for name in ["store-2", "heir"] {
+    for name in ["store-2", "successor"] {
         greet(channel(&cluster, name, 0)?).await?;
     }
     for name in ["store-3", "pinned"] {

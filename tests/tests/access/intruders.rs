@@ -194,7 +194,7 @@ async fn the_stolen_key_of_a_member_leaves_a_trace_and_a_new_ca_ends_its_power()
     for name in ["store-3", "intruder", "operator", "client", "reader"] {
         fs::rename(cluster.certs(name), cluster.certs(&format!("../old-{name}")))?;
     }
-    for line in ["store store-1 --renew", "store store-2 --renew", "operator heir", "ca --retire"] {
+    for line in ["store store-1 --renew", "store store-2 --renew", "operator successor", "ca --retire"] {
         cluster.cert(line)?;
     }
     eventually("the stores to refuse the thief", TIMEOUT, async || {
@@ -208,11 +208,11 @@ async fn the_stolen_key_of_a_member_leaves_a_trace_and_a_new_ca_ends_its_power()
         "store {} store Placement/ChangeSettings role of operator = none begun for \"ada\"",
         stolen.store_id
     );
-    audited(cluster, "heir", &[&line]).await?;
-    assert!(words(&cluster.sheaf_as("heir", "role list", 0).await?.output).contains("operator none"));
+    audited(cluster, "successor", &[&line]).await?;
+    assert!(words(&cluster.sheaf_as("successor", "role list", 0).await?.output).contains("operator none"));
     cluster.cert("operator operator")?;
     eventually("the operator to return", TIMEOUT, async || {
-        cluster.sheaf_as("heir", "role grant operator operator --yes", 0).await?;
+        cluster.sheaf_as("successor", "role grant operator operator --yes", 0).await?;
         Ok(cluster.client().await?.put("b", "later").await?)
     })
     .await

@@ -48,8 +48,8 @@ async fn move_while_the_leader_is_gone(
     let target_at = cluster.find_store(target).await?;
     if cluster.leader_of(victim).await? == target_at {
         let (group, _) = cluster.region(victim).await?;
-        let heir = group.peers.iter().find(|peer| peer.store_id != target).context("another voter")?;
-        cluster.transfer_leader(victim, cluster.find_store(heir.store_id).await?).await?;
+        let transferee = group.peers.iter().find(|peer| peer.store_id != target).context("another voter")?;
+        cluster.transfer_leader(victim, cluster.find_store(transferee.store_id).await?).await?;
     }
     cluster.signal(target_at, Signal::STOP)?;
     let operation = cluster.move_peers(REGION, &goal).await?;
@@ -136,8 +136,8 @@ async fn a_learner_stays_and_is_promoted(cluster: &Cluster, load: &Load) -> Resu
     let leader = cluster.leader_of(PLACEMENT).await?;
     let (group, _) = cluster.region(PLACEMENT).await?;
     let leader_id = cluster.store_id(leader).await?;
-    let heir = group.peers.iter().find(|peer| peer.store_id != leader_id).context("another voter")?;
-    cluster.transfer_leader(PLACEMENT, cluster.find_store(heir.store_id).await?).await?;
+    let transferee = group.peers.iter().find(|peer| peer.store_id != leader_id).context("another voter")?;
+    cluster.transfer_leader(PLACEMENT, cluster.find_store(transferee.store_id).await?).await?;
     load.run_for(1_000).await?;
     check_learns().await?;
 

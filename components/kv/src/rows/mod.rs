@@ -129,12 +129,12 @@ pub fn inherited_keys(region_id: RegionId) -> [Vec<u8>; 3] {
 
 /// Gives a region those numbers of one whose keys it takes over, unless its own are higher.
 pub fn inherit(
-    heir: RegionId,
+    target: RegionId,
     from: RegionId,
     engine: &dyn KvEngine,
     batch: &mut KvBatch,
 ) -> engine::Result<()> {
-    for (own_key, key) in inherited_keys(heir).into_iter().zip(inherited_keys(from)) {
+    for (own_key, key) in inherited_keys(target).into_iter().zip(inherited_keys(from)) {
         // The bytes have the order of the numbers.
         if let Some(row) = engine.get(&key)? {
             batch.put(&[&own_key], &[&row.max(engine.get(&own_key)?.unwrap_or_default())]);

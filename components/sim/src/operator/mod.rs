@@ -269,8 +269,8 @@ impl Operator {
         if others.is_empty() {
             return;
         }
-        let Some(heir) = region.find_peer(self.rng.pick(&others)) else { return };
-        let action = AdminAction::Goal { goal: Goal::Leader(heir.store_id), epoch: None, change_id: 0 };
+        let Some(transferee) = region.find_peer(self.rng.pick(&others)) else { return };
+        let action = AdminAction::Goal { goal: Goal::Leader(transferee.store_id), epoch: None, change_id: 0 };
         let call = world.call(Site::Operator, leader, CallBody::Admin(region_id, action));
         self.transfers.insert(call, region_id);
     }

@@ -19,10 +19,12 @@ fn a_leader_that_has_not_applied_a_split_meets_a_peer_that_was_added_behind_it()
         let before = status.region.expect("a leader has data");
         let mut stores = scene.world.stores().into_iter();
         let outsider = stores.find(|id| before.find_peer_on(*id).is_none()).expect("there are four stores");
-        let heir = before.peers.iter().find(|peer| peer.id != status.peer.id).expect("a follower").store_id;
-        let [heir_host, new_host] = [heir, outsider].map(|id| scene.world.host_of(id).expect("a machine"));
+        let transferee =
+            before.peers.iter().find(|peer| peer.id != status.peer.id).expect("a follower").store_id;
+        let [transferee_host, new_host] =
+            [transferee, outsider].map(|id| scene.world.host_of(id).expect("a machine"));
 
-        scene.world.stall_applier(heir_host, Duration::from_millis(2_500));
+        scene.world.stall_applier(transferee_host, Duration::from_millis(2_500));
         pass(&mut scene, Duration::from_millis(100))?;
         for _ in 0..5 {
             scene.operator.split(&mut scene.world);
@@ -33,17 +35,17 @@ fn a_leader_that_has_not_applied_a_split_meets_a_peer_that_was_added_behind_it()
         let add = ChangeRequest::new(RegionId::FIRST, RegionChange::AddLearner(outsider));
         scene.world.call(Site::Operator, first, CallBody::Placement(add.into()));
         pass(&mut scene, Duration::from_millis(300))?;
-        let transfer = AdminAction::Goal { goal: Goal::Leader(heir), epoch: None, change_id: 0 };
+        let transfer = AdminAction::Goal { goal: Goal::Leader(transferee), epoch: None, change_id: 0 };
         scene.world.call(Site::Operator, first, CallBody::Admin(RegionId::FIRST, transfer));
         pass(&mut scene, Duration::from_millis(100))?;
         set_cut_off(&mut scene, new_host, false);
         pass(&mut scene, Duration::from_millis(800))?;
 
         let applied = |host| scene.world.store(host)?.region(RegionId::FIRST)?.region;
-        let (old, new) = (applied(heir_host).expect("data"), applied(first).expect("data"));
+        let (old, new) = (applied(transferee_host).expect("data"), applied(first).expect("data"));
         assert_eq!(
             (leader(&scene, RegionId::FIRST), old.epoch),
-            (Some(heir_host), before.epoch),
+            (Some(transferee_host), before.epoch),
             "seed {seed}"
         );
         assert!(new.range != before.range && new.find_peer_on(outsider).is_some(), "seed {seed}: {new:?}");

@@ -84,8 +84,8 @@ fn leadership_leaves_and_returns_while_placement_answers() -> Result<(), Violati
         for host in &others {
             scene.world.network().slow_down(Site::Host(slow), Site::Host(*host), Duration::from_millis(150));
         }
-        for heir in others.iter().cycle().take(300) {
-            if let Some((host, store)) = leader(scene, RegionId::FIRST).zip(scene.world.store(*heir)) {
+        for transferee in others.iter().cycle().take(300) {
+            if let Some((host, store)) = leader(scene, RegionId::FIRST).zip(scene.world.store(*transferee)) {
                 let goal = Goal::Leader(store.ident().store_id);
                 let transfer =
                     CallBody::Admin(RegionId::FIRST, AdminAction::Goal { goal, epoch: None, change_id: 0 });

@@ -67,8 +67,10 @@ impl SafeStep {
             let present = ConfigurationChange { peers: current.to_vec(), change_id: 0 };
             let changer = Changer::new(&present);
             // Leadership moves into old ∩ new before the joint entry; where that is empty, the old leader leads on.
-            if let Some(heir) = changer.heir(goal, leader).filter(|heir| may_lead(*heir)) {
-                return SafeStep::HandOver(heir);
+            if let Some(transferee) =
+                changer.transferee(goal, leader).filter(|transferee| may_lead(*transferee))
+            {
+                return SafeStep::HandOver(transferee);
             }
             // A joint configuration that Raft refuses does not become possible by waiting, but waiting does no harm
             // either.
@@ -136,9 +138,10 @@ impl Peer {
     }
 
     pub(super) fn transfer_leader_to_store(&mut self, now: Instant, to: StoreId) -> Result<()> {
-        let heir = self.region().and_then(|region| region.find_peer_on(to));
-        let heir = heir.ok_or_else(|| Error::Refused(format!("the region has no peer on store {to}")))?;
-        self.transfer_leader(now, heir.id).map_err(|error| Error::Refused(error.to_string()))
+        let transferee = self.region().and_then(|region| region.find_peer_on(to));
+        let transferee =
+            transferee.ok_or_else(|| Error::Refused(format!("the region has no peer on store {to}")))?;
+        self.transfer_leader(now, transferee.id).map_err(|error| Error::Refused(error.to_string()))
     }
 
     /// Returns whether the last configuration in the log, applied or not, lacks one of these peers that the applied one

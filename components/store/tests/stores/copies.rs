@@ -32,7 +32,7 @@ fn a_leader_drops_no_live_voter_beside_a_dead_one() {
 }
 
 #[test]
-fn a_leader_that_leaves_does_not_wait_for_an_unfit_heir() {
+fn a_leader_that_leaves_does_not_wait_for_an_unfit_transferee() {
     let mut cluster = three_voters(ClusterVersion::LATEST);
     let goal = cluster.region(FIRST).peers[1..].to_vec();
     [SECOND, THIRD].into_iter().for_each(|id| cluster.set_free_bytes(id, 200 << 20));

@@ -65,7 +65,7 @@ fn a_region_that_is_younger_than_the_suspicion_knows_of_it() {
 }
 
 #[test]
-fn a_leader_that_leaves_its_region_chooses_a_live_heir() {
+fn a_leader_that_leaves_its_region_chooses_a_live_transferee() {
     let mut cluster = after(4, |cluster| drop(cluster.kill(SECOND)));
     let mut goal = cluster.region(FIRST).peers.clone();
     let own = goal.remove(0);

@@ -22,13 +22,13 @@ pub(super) fn balance(view: &mut ClusterView<'_>, goals: &mut Goals) {
         let (before, why) = (Potential::of(view), why(view, &path));
         for Transfer { region_id, from, to } in path {
             led.regions.entry(from).or_default().retain(|at| view.regions[*at].region.id != region_id);
-            led.heirs.remove(&from);
+            led.transferees.remove(&from);
             goals.push(Change { region_id, goal: Goal::Leader(to), why: why.clone() });
             view.budget -= 1;
             view.count_transfer(from, to);
             if let Some(load) = view.busy.get(&region_id).map(Busy::of_leadership) {
                 view.count_load(from, to, load);
-                led.heirs.clear();
+                led.transferees.clear();
             }
         }
         debug_assert!(Potential::of(view) < before, "transfers bring two stores closer");
@@ -69,8 +69,8 @@ struct Transfer {
 struct Led {
     /// Their places in the view.
     regions: BTreeMap<StoreId, Vec<usize>>,
-    /// The answers of [`Led::heirs`].
-    heirs: BTreeMap<StoreId, BTreeMap<StoreId, (u64, RegionId)>>,
+    /// The answers of [`Led::transferees`].
+    transferees: BTreeMap<StoreId, BTreeMap<StoreId, (u64, RegionId)>>,
 }
 
 impl Potential {
@@ -98,25 +98,25 @@ impl Led {
         }
         // A suspected store would not get its goal, and its regions are about to elect other leaders.
         regions.retain(|id, _| !view.store(*id).is_suspected);
-        Led { regions, heirs: BTreeMap::new() }
+        Led { regions, transferees: BTreeMap::new() }
     }
 
     /// Returns the stores to which a store can hand over a region, each with one such region behind its rank.
-    fn heirs(&mut self, view: &ClusterView<'_>, from: StoreId) -> &BTreeMap<StoreId, (u64, RegionId)> {
-        self.heirs.entry(from).or_insert_with(|| {
-            let mut heirs = BTreeMap::new();
+    fn transferees(&mut self, view: &ClusterView<'_>, from: StoreId) -> &BTreeMap<StoreId, (u64, RegionId)> {
+        self.transferees.entry(from).or_insert_with(|| {
+            let mut transferees = BTreeMap::new();
             for RegionSummary { region, .. } in
                 self.regions.get(&from).into_iter().flatten().map(|at| &view.regions[*at])
             {
                 let others = region.peers.iter().map(|peer| peer.store_id).filter(|to| *to != from);
                 for to in others.filter(|to| view.allows_transfer(region.id, from, *to)) {
                     let choice = (tie_break(view.seed, region.id, to), region.id);
-                    let best = heirs.entry(to).or_insert(choice);
+                    let best = transferees.entry(to).or_insert(choice);
                     *best = choice.min(*best);
                 }
             }
-            heirs.retain(|to, _| view.is_heir(from, *to));
-            heirs
+            transferees.retain(|to, _| view.is_transferee(from, *to));
+            transferees
         })
     }
 }
@@ -129,7 +129,7 @@ impl ClusterView<'_> {
     }
 
     /// Returns whether a store may take a leadership from another one.
-    pub(super) fn is_heir(&self, from: StoreId, to: StoreId) -> bool {
+    pub(super) fn is_transferee(&self, from: StoreId, to: StoreId) -> bool {
         let (from, to) = (self.store(from), self.store(to));
         let stays_preferred = from.may_lead() && from.location.is_preferred;
         to.is_heard() && to.may_lead() && (to.location.is_preferred || !stays_preferred)
@@ -165,7 +165,7 @@ fn find_path_from(view: &ClusterView<'_>, led: &mut Led, source: StoreId) -> Opt
     let store = view.store(source);
     let count = |id: &StoreId| view.store(*id).leader_count;
     let is_wanted = |id: &&StoreId| !store.may_lead() || count(id) + 2 <= store.leader_count;
-    if !view.stores.keys().any(|id| is_wanted(&id) && view.is_heir(source, *id)) {
+    if !view.stores.keys().any(|id| is_wanted(&id) && view.is_transferee(source, *id)) {
         return None;
     }
     // The last transfer on the way to each store.
@@ -174,7 +174,7 @@ fn find_path_from(view: &ClusterView<'_>, led: &mut Led, source: StoreId) -> Opt
     for _ in 0..steps_max {
         let mut next = Vec::new();
         for from in reached {
-            for (&to, &(_, region_id)) in led.heirs(view, from) {
+            for (&to, &(_, region_id)) in led.transferees(view, from) {
                 if to != source && !steps.contains_key(&to) {
                     steps.insert(to, Transfer { region_id, from, to });
                     next.push(to);

@@ -116,11 +116,11 @@ fn relieve(view: &mut ClusterView<'_>, regions: &mut Vec<RegionSummary<'_>>, fro
             peers = Goal::on_stores(region, &exchanged(&voters_of(region), from, to), &[]).peers().to_vec();
             view.count_peer_move(from, to, size_bytes.unwrap_or(0));
         }
-        let heir = (leader == Some(from)).then_some(to);
-        heir.into_iter().for_each(|to| view.count_transfer(from, to));
+        let next_leader = (leader == Some(from)).then_some(to);
+        next_leader.into_iter().for_each(|to| view.count_transfer(from, to));
         view.count_load(from, to, load);
         view.budget -= 1;
-        plan.goals.push(Change::new(region, Goal::new(peers, heir), why));
+        plan.goals.push(Change::new(region, Goal::new(peers, next_leader), why));
         regions.retain(|other| other.region.id != region.id);
     }
 }
@@ -139,9 +139,9 @@ fn find_shifts<'a>(view: &ClusterView<'_>, regions: &[RegionSummary<'a>], from: 
         if is_led && !summary.may_hand_over(view) {
             continue;
         }
-        let mut heirs =
-            targets.iter().filter(|(to, _)| is_led && voters.contains(to) && view.is_heir(from, **to));
-        shifts.extend(heirs.next().map(|(to, _)| Shift {
+        let mut transferees =
+            targets.iter().filter(|(to, _)| is_led && voters.contains(to) && view.is_transferee(from, **to));
+        shifts.extend(transferees.next().map(|(to, _)| Shift {
             summary,
             to: **to,
             load: busy.of_leadership(),
@@ -151,7 +151,7 @@ fn find_shifts<'a>(view: &ClusterView<'_>, regions: &[RegionSummary<'a>], from: 
             summary.may_leave(from)
                 && store.is_target_for(&summary)
                 && !voters.contains(to)
-                && (!is_led || view.is_heir(from, **to))
+                && (!is_led || view.is_transferee(from, **to))
                 && view.keeps_apart(&voters, from, **to)
         };
         let load = busy.of_peer(&peer, summary.leader);
@@ -243,8 +243,8 @@ impl ClusterView<'_> {
             return true;
         };
         let may_lead = |peer: &PeerIdentity| {
-            let heir = if peer.store_id == from { to } else { peer.store_id };
-            self.excess(self.store(heir).load + busy.of_leader()) == 0
+            let next_leader = if peer.store_id == from { to } else { peer.store_id };
+            self.excess(self.store(next_leader).load + busy.of_leader()) == 0
         };
         self.allows(from, to, busy.of_follower())
             && (summary.leader != Some(from) || summary.region.peers.iter().all(may_lead))

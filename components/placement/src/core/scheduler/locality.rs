@@ -115,25 +115,25 @@ fn find_move(
 
 /// Hands each region to a voter in a zone that should lead, if it has one that is up to date.
 pub(super) fn prefer_leaders(view: &mut ClusterView<'_>, goals: &mut Goals) {
-    if !view.stores.values().any(is_heir) {
+    if !view.stores.values().any(is_transferee) {
         return;
     }
     view.take_goals(goals, |view, summary| {
         let from = summary.leader.filter(|id| !view.store(*id).location.is_preferred)?;
-        let to = find_heir(view, summary)?;
+        let to = find_transferee(view, summary)?;
         view.count_transfer(from, to);
         let why = format!("store {from} is in no zone that should lead");
         Some(Change::new(summary.region, Goal::Leader(to), why))
     });
 }
 
-fn find_heir(view: &ClusterView<'_>, summary: &RegionSummary<'_>) -> Option<StoreId> {
+fn find_transferee(view: &ClusterView<'_>, summary: &RegionSummary<'_>) -> Option<StoreId> {
     let store_ids =
         summary.region.peers.iter().filter(|peer| summary.is_following(peer)).map(|peer| peer.store_id);
-    store_ids.filter(|id| is_heir(view.store(*id))).min_by_key(|id| (view.store(*id).leader_count, *id))
+    store_ids.filter(|id| is_transferee(view.store(*id))).min_by_key(|id| (view.store(*id).leader_count, *id))
 }
 
-pub(super) fn is_heir(store: &StoreSummary) -> bool {
+pub(super) fn is_transferee(store: &StoreSummary) -> bool {
     store.location.is_preferred && store.is_heard() && store.may_lead()
 }
 

@@ -67,7 +67,7 @@ impl<'a> ClusterView<'a> {
             "is silent"
         } else if store.is_unfit {
             "reports that it should lead nothing"
-        } else if !store.location.is_preferred && self.stores.values().any(locality::is_heir) {
+        } else if !store.location.is_preferred && self.stores.values().any(locality::is_transferee) {
             "is in no zone that should lead"
         } else {
             return None;
