@@ -4,7 +4,7 @@
 //! | --- | --- |
 //! | newest version, archived deletion | form:1, commit:8, start:8, written:8, value |
 //! | older version | replaced:8, then the same |
-//! | lock | kind:1, flags:1, start:8, TTL:8, size:8, for update:8, least commit:8, (floor:8), keys:4, (length:4, key)…, value |
+//! | lock | kind:1, flags:1, start:8, TTL:8, size:8, for update:8, least commit:8, (`max_ts`:8), keys:4, (length:4, key)…, value |
 //! | mark | commit:8, due:8, (start of the value:8) |
 //! | safe point, archive point | timestamp:8 |
 //!
@@ -26,7 +26,7 @@ const LOCK_KINDS: [LockKind; 4] = [LockKind::Put, LockKind::Delete, LockKind::Ke
 
 /// The flags of a lock. Format 2 has only the first.
 const IS_ASYNC: u8 = 1;
-const HAS_FLOOR: u8 = 2;
+const HAS_MAX_TS: u8 = 2;
 const IS_APART: u8 = 4;
 const IS_COMMITTED: u8 = 8;
 
@@ -60,7 +60,7 @@ pub struct LockRow {
     pub(super) secondaries: (u32, Bytes),
     pub value: Value,
     /// The commit must lie above it. Else it would change a read from before the lock, or come below a version.
-    pub floor_ts: Timestamp,
+    pub max_ts: Timestamp,
     /// True if the transaction has committed in one phase, at `min_commit_ts`, and only the version is still to be written.
     pub is_committed: bool,
 }
@@ -153,7 +153,7 @@ impl LockRow {
         let (keys, mut bytes) = (std::mem::take(&mut lock.secondaries), Vec::new());
         keys.iter().for_each(|key| put_key(&mut bytes, key));
         let secondaries = (length(keys.len()), bytes.into());
-        LockRow { lock, secondaries, value, floor_ts: Timestamp::ZERO, is_committed: false }
+        LockRow { lock, secondaries, value, max_ts: Timestamp::ZERO, is_committed: false }
     }
 
     /// Returns the lock with its secondaries.
@@ -180,10 +180,10 @@ impl LockRow {
         let (Lock { primary, kind, .. }, (count, secondaries)) = (&self.lock, &self.secondaries);
         let mut head = Vec::with_capacity(64 + self.lock.size_bytes() + secondaries.len());
         head.put_u8((0..).zip(LOCK_KINDS).find(|(_, known)| known == kind).expect("every kind is listed").0);
-        let has_floor = !self.floor_ts.is_zero();
+        let has_max_ts = !self.max_ts.is_zero();
         let flags = [
             (IS_ASYNC, self.lock.is_async),
-            (HAS_FLOOR, has_floor),
+            (HAS_MAX_TS, has_max_ts),
             (IS_APART, self.value.row_ts().is_some()),
             (IS_COMMITTED, self.is_committed),
         ];
@@ -191,7 +191,7 @@ impl LockRow {
         let Lock { start_ts, ttl_ms, txn_size, for_update_ts, min_commit_ts, .. } = self.lock;
         [start_ts.0, ttl_ms, txn_size, for_update_ts.0, min_commit_ts.0]
             .into_iter()
-            .chain(has_floor.then_some(self.floor_ts.0))
+            .chain(has_max_ts.then_some(self.max_ts.0))
             .for_each(|it| head.put_u64(it));
         head.put_u32(1 + count);
         put_key(&mut head, primary);
@@ -203,12 +203,12 @@ impl LockRow {
     pub fn decode(key: &[u8], mut bytes: Bytes) -> Result<LockRow, Malformed> {
         let kind = bytes.try_get_u8().or(Err(CUT_SHORT))?;
         let kind = *LOCK_KINDS.get(usize::from(kind)).ok_or(UNKNOWN_BYTE)?;
-        let flags = take_byte(&mut bytes, IS_ASYNC | HAS_FLOOR | IS_APART | IS_COMMITTED)?;
-        let [is_async, has_floor, is_apart, is_committed] =
-            [IS_ASYNC, HAS_FLOOR, IS_APART, IS_COMMITTED].map(|flag| flags & flag != 0);
+        let flags = take_byte(&mut bytes, IS_ASYNC | HAS_MAX_TS | IS_APART | IS_COMMITTED)?;
+        let [is_async, has_max_ts, is_apart, is_committed] =
+            [IS_ASYNC, HAS_MAX_TS, IS_APART, IS_COMMITTED].map(|flag| flags & flag != 0);
         let [start_ts, Timestamp(ttl_ms), Timestamp(txn_size), for_update_ts, min_commit_ts] =
             take_timestamps(&mut bytes)?;
-        let [floor_ts] = if has_floor { take_timestamps(&mut bytes)? } else { [Timestamp::ZERO] };
+        let [max_ts] = if has_max_ts { take_timestamps(&mut bytes)? } else { [Timestamp::ZERO] };
         let key_count = bytes.try_get_u32().or(Err(CUT_SHORT))?;
         let primary = Bytes::copy_from_slice(&take_key(&mut bytes)?);
         let mut rest = &bytes[..];
@@ -230,7 +230,7 @@ impl LockRow {
             is_async,
             secondaries: Vec::new(),
         };
-        Ok(LockRow { lock, secondaries, value: Value::decode(is_apart, bytes)?, floor_ts, is_committed })
+        Ok(LockRow { lock, secondaries, value: Value::decode(is_apart, bytes)?, max_ts, is_committed })
     }
 }
 
@@ -342,7 +342,7 @@ mod tests {
         assert_eq!(version.unwrap().value.as_ref(), Some(&value));
 
         let row =
-            LockRow { floor_ts: Timestamp(6), is_committed: true, ..LockRow::new(Lock::default(), value) };
+            LockRow { max_ts: Timestamp(6), is_committed: true, ..LockRow::new(Lock::default(), value) };
         assert_eq!(row.head(), [&[0, 14], &numbers(&[0, 0, 0, 0, 0, 6])[..], b"\0\0\0\x01\0\0\0\0"].concat());
         assert_eq!(LockRow::decode(b"", [row.head(), name].concat().into()), Ok(row));
 

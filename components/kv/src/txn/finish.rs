@@ -92,7 +92,7 @@ fn commit_lock(row: LockRow, commit_ts: Timestamp, rows: &mut Rows<'_>) -> Resul
     let (key, start_ts) = (row.lock.key.clone(), row.lock.start_ts);
     // After a split, a client repeats its commit of one phase in two, with another timestamp.
     let commit_ts = row.commit_ts().unwrap_or(commit_ts);
-    let min_commit_ts = row.lock.min_commit_ts.max(row.floor_ts.next());
+    let min_commit_ts = row.lock.min_commit_ts.max(row.max_ts.next());
     if commit_ts < min_commit_ts && row.lock.kind != LockKind::Pessimistic {
         return Ok(Some(KeyError::CommitTsExpired { key, start_ts, commit_ts, min_commit_ts }));
     }

@@ -256,8 +256,8 @@ impl NewLock<'_> {
         match way {
             Way::TwoPhases if rows.has_heads => {
                 // The newest commit may have the timestamp that placement gives out next, so this one may equal it.
-                let floor_ts = newest.map_or(least_ts, |newest| newest.commit_ts.max(least_ts)).previous();
-                rows.put_lock(LockRow { floor_ts, ..LockRow::new(lock, value) });
+                let max_ts = newest.map_or(least_ts, |newest| newest.commit_ts.max(least_ts)).previous();
+                rows.put_lock(LockRow { max_ts, ..LockRow::new(lock, value) });
             }
             Way::TwoPhases => rows.put_lock(LockRow::new(lock, value)),
             Way::OnePhaseByLocks(commit_ts) => {

@@ -430,7 +430,7 @@ impl Reader<'_> {
     }
 }
 
-fn effect_of(LockRow { lock, value, floor_ts, is_committed, .. }: LockRow, at: &ReadAt) -> Effect {
+fn effect_of(LockRow { lock, value, max_ts, is_committed, .. }: LockRow, at: &ReadAt) -> Effect {
     // A commit in two phases has not happened while its primary is locked, and a read of the newest version needs no more.
     let is_uncommitted = at.ts == Timestamp::MAX && lock.key == lock.primary && !lock.is_async;
     let is_later = lock.start_ts > at.ts || lock.min_commit_ts > at.ts || at.passed.contains(&lock.start_ts);
@@ -438,7 +438,7 @@ fn effect_of(LockRow { lock, value, floor_ts, is_committed, .. }: LockRow, at: &
     match lock.kind {
         LockKind::Keep | LockKind::Pessimistic => Effect::Passed,
         LockKind::Put | LockKind::Delete if is_later || (is_uncommitted && !is_committed) => Effect::Passed,
-        LockKind::Put | LockKind::Delete if is_known && floor_ts >= at.ts => Effect::Passed,
+        LockKind::Put | LockKind::Delete if is_known && max_ts >= at.ts => Effect::Passed,
         LockKind::Put | LockKind::Delete if is_known && !at.wants_commit_ts => {
             Effect::Shows((lock.kind == LockKind::Put).then_some(value))
         }

@@ -188,7 +188,7 @@ impl<'a> Rows<'a> {
 
     /// Writes the version that a lock stands for. The caller removes the lock, if it is stored.
     pub(super) fn put_version(&mut self, row: LockRow, commit_ts: Timestamp, newest: Option<Version>) {
-        let LockRow { lock, value, floor_ts, .. } = row;
+        let LockRow { lock, value, max_ts, .. } = row;
         let (key, start_ts) = (&lock.key, lock.start_ts);
         let (value, written_ts) = match lock.kind {
             LockKind::Put => (Some(value), commit_ts),
@@ -200,7 +200,7 @@ impl<'a> Rows<'a> {
         };
         assert!(commit_ts > start_ts, "T4: a commit lies above its start");
         assert!(commit_ts >= lock.min_commit_ts, "T6: a commit respects the least timestamp of its lock");
-        assert!(commit_ts > floor_ts, "T15: no version appears below a read");
+        assert!(commit_ts > max_ts, "T15: no version appears below a read");
         let version = Version { commit_ts, start_ts, written_ts, value };
         if !self.has_heads {
             let values = newest.iter().chain([&version]).flat_map(|it| &it.value);

@@ -53,7 +53,7 @@ pub(super) async fn transact(client: &SimClient, shared: &Shared) -> TxnResult<(
 async fn read_newest(client: &SimClient, shared: &Shared) -> TxnResult<()> {
     let key = key(shared.rng.borrow_mut().below(shared.key_count));
     let mut recorded = Recorded::begin(client, shared, Some(Timestamp::MAX)).await?;
-    // Such a read raises no floor, so the key may yet be committed below the acknowledged commits of other keys.
+    // Such a read does not raise `max_ts`, so the key may yet be committed below the acknowledged commits of other keys.
     let known_ts = shared.book.borrow().known_of_keys.get(&*key).copied();
     recorded.record().known_ts = known_ts.unwrap_or_default();
     recorded.read(&key, false).await.map(drop)

@@ -67,7 +67,7 @@ struct Shared {
     port: Rc<Port>,
     rng: RefCell<Rng>,
     key_count: u64,
-    /// The longest pause of a client. With few requests, a floor that is too low stays so.
+    /// The longest pause of a client. With few requests, a `max_ts` that is too low stays so.
     pause_max: Duration,
     book: RefCell<Book>,
     answers: RefCell<Answers>,

@@ -15,7 +15,7 @@ use crate::{
     mail::ReachedCommand,
     request::{Proposal, Responder, read::ConfirmedRead},
     stages::StageTimes,
-    txn::{Contention, floors::Claim, unfinished},
+    txn::{Contention, max_ts::Claim, unfinished},
 };
 
 #[derive(Default)]

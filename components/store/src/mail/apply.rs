@@ -9,7 +9,7 @@ use crate::{
     request::{Admitted, Responder, read::ConfirmedRead},
     size::{Counted, SizeEstimate},
     stages::StageTimes,
-    txn::{Place, floors::Claim},
+    txn::{Place, max_ts::Claim},
 };
 
 /// Mail of an apply worker.

@@ -51,8 +51,8 @@ pub(crate) struct Proposals {
     settles_by: Option<Instant>,
     /// For the next entry, if the region still has this epoch then: a merge brings other forgotten sessions.
     forgotten_reset: Option<(ForgottenReset, Epoch)>,
-    /// The tenure in which the floor was raised to a new timestamp of placement.
-    floor_raised_in: Option<Tenure>,
+    /// The tenure in which `max_ts` was raised to a new timestamp of placement.
+    max_ts_raised_in: Option<Tenure>,
 }
 
 /// Writes that share an entry.
@@ -181,15 +181,15 @@ impl Peer {
             .map(|region| Tenure(self.group.term(), region.epoch.version))
     }
 
-    /// Returns whether the floor covers every read that any leader has answered for the region's keys.
+    /// Returns whether `max_ts` covers every read that any leader has answered for the region's keys.
     pub(crate) fn may_choose_commit_ts(&self) -> bool {
-        let raised_in = self.requests.as_ref().and_then(|requests| requests.proposals.floor_raised_in);
+        let raised_in = self.requests.as_ref().and_then(|requests| requests.proposals.max_ts_raised_in);
         raised_in.is_some() && raised_in == self.tenure()
     }
 
-    /// Notes that the floor covers a timestamp that was asked for in this tenure.
-    pub(crate) fn on_floor_raised(&mut self, tenure: Tenure) {
-        self.requests.get_or_insert_default().proposals.floor_raised_in = Some(tenure);
+    /// Notes that `max_ts` covers a timestamp that was asked for in this tenure.
+    pub(crate) fn on_max_ts_raised(&mut self, tenure: Tenure) {
+        self.requests.get_or_insert_default().proposals.max_ts_raised_in = Some(tenure);
     }
 
     /// Returns the reset that the next entry carries.
@@ -288,16 +288,16 @@ impl Peer {
         assert!(!self.is_quarantined, "a peer in quarantine proposes no write");
         let Joined { requests, responders, mut reservation, arrived } = joined;
         let index = self.group.last().index.next();
-        let needs_floor =
-            requests.iter().any(|request| request.command.txn().is_some_and(TxnCommand::needs_floor));
-        if needs_floor {
+        let needs_max_ts =
+            requests.iter().any(|request| request.command.txn().is_some_and(TxnCommand::needs_max_ts));
+        if needs_max_ts {
             if !self.may_choose_commit_ts() {
                 // A split or a merge has come while they waited. Every client repeats its request after this error.
                 return responders.into_iter().for_each(|responder| responder.reply(Err(Error::StaleTerm)));
             }
             shared
                 .txns
-                .floors
+                .max_ts
                 .check_invariants(self.region_id, || Timestamp(shared.health.newest_timestamp()));
         }
         let has_swap = requests.iter().any(|request| matches!(request.command, Command::CompareAndSwap(_)));
@@ -305,7 +305,7 @@ impl Peer {
         let (wall, has_replica_readers) =
             self.view.update(|view| (view.time.begin_entry(now, swap), view.has_replica_readers));
         let reader = &shared.router.read[shared.router.read_at(self.region_id)];
-        let (min_commit_ts, claim) = shared.txns.floors.on_entry(self.region_id, &requests, reader).unzip();
+        let (min_commit_ts, claim) = shared.txns.max_ts.on_entry(self.region_id, &requests, reader).unzip();
         let command = self.command_of(requests, wall, min_commit_ts.unwrap_or_default(), shared);
         let payload = codec::encode_command(command);
         // The entry takes over the reservation of its requests, and keeps it as long as it is in memory. The

@@ -231,7 +231,7 @@ impl ReadWorker {
     }
 
     fn route(&mut self, now: Now, read: PendingRead) {
-        let Some(PendingRead { request, arrived }) = self.shared.txns.floors.pass(read) else { return };
+        let Some(PendingRead { request, arrived }) = self.shared.txns.max_ts.pass(read) else { return };
         self.shared.background.note_wait(now.monotonic, now.monotonic.since(arrived));
         if !is_awaited(&request.responder, request.context.timeout, arrived, now.monotonic) {
             return drop_request(request.responder);

@@ -30,7 +30,7 @@ pub(crate) struct TimestampWaits {
 enum Need {
     ClientId(IdCheck),
     /// The leader chooses its first commit timestamp in this tenure.
-    Floor(Tenure),
+    MaxTs(Tenure),
 }
 
 impl TimestampWaits {
@@ -46,10 +46,10 @@ impl TimestampWaits {
         let request = &admitted.proposal.request;
         let need = match request.session {
             Some(stamp) => IdCheck::of(stamp, peer, wall, shared).map(Need::ClientId),
-            None if request.command.txn().is_some_and(TxnCommand::needs_floor)
+            None if request.command.txn().is_some_and(TxnCommand::needs_max_ts)
                 && !peer.may_choose_commit_ts() =>
             {
-                peer.tenure().map(Need::Floor)
+                peer.tenure().map(Need::MaxTs)
             }
             None => None,
         };
@@ -87,9 +87,9 @@ impl RaftWorker {
             let decided = match (timestamp, need) {
                 (None, _) => Err(Error::busy("placement gives no timestamp, which this write needs")),
                 (Some(timestamp), Need::ClientId(check)) => check.decide(timestamp, peer),
-                (Some(timestamp), Need::Floor(tenure)) => {
-                    self.shared.txns.floors.raise(region_id, Timestamp(timestamp));
-                    peer.into_iter().for_each(|peer| peer.on_floor_raised(tenure));
+                (Some(timestamp), Need::MaxTs(tenure)) => {
+                    self.shared.txns.max_ts.raise(region_id, Timestamp(timestamp));
+                    peer.into_iter().for_each(|peer| peer.on_max_ts_raised(tenure));
                     Ok(())
                 }
             };

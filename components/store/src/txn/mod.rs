@@ -4,12 +4,12 @@
 //! | --- | --- |
 //! | `../handle/txn/admit.rs` | checks requests, and looks up the keys of those that name none |
 //! | `../handle/txn/confirm.rs` | holds requests until placement has confirmed their timestamps |
-//! | `floors.rs` | chooses commit timestamps that no read has passed |
+//! | `max_ts.rs` | chooses commit timestamps that no read has passed |
 //! | `../apply/lock_waits.rs` | lets requests wait for locks, the oldest first |
 //! | `unfinished.rs` | goes on with steps that take several entries |
 //! | `../job/collector.rs` | removes old versions, and archives deletions |
 
-pub(crate) mod floors;
+pub(crate) mod max_ts;
 pub(crate) mod unconfirmed;
 pub(crate) mod unfinished;
 
@@ -26,7 +26,7 @@ use types::{
     txn::{KeyError, SafePoints, Timestamp, TxnCommand, TxnOutcome, Wait},
 };
 
-use self::{floors::Floors, unconfirmed::Unconfirmed};
+use self::{max_ts::MaxTsTable, unconfirmed::Unconfirmed};
 use crate::view::ViewState;
 
 /// The place of a request in the queues: region, key, start timestamp, and a number of its own.
@@ -35,7 +35,7 @@ pub(crate) type Place = (RegionId, Bytes, Timestamp, u64);
 /// The state that the actors of a store share for transactions.
 #[derive(Default)]
 pub(crate) struct Txns {
-    pub(crate) floors: Floors,
+    pub(crate) max_ts: MaxTsTable,
     /// As placement has sent them last. A region's own row decides what is safe, so they may be stale.
     txn_safe_point: AtomicU64,
     gc_safe_point: AtomicU64,

@@ -328,7 +328,7 @@ impl TxnCommand {
 
     /// Returns whether the command must know the reads before it, because its commit must lie above them.
     #[must_use]
-    pub fn needs_floor(&self) -> bool {
+    pub fn needs_max_ts(&self) -> bool {
         matches!(self, TxnCommand::Prewrite(_))
     }
 

@@ -1,6 +1,6 @@
 //! The requests that name a timestamp above the newest one that the store knows of. They wait for a new timestamp of placement.
 //!
-//! No clock can stand in for that. A timestamp that placement has not given out would raise a floor, and commits above that floor
+//! No clock can stand in for that. A timestamp that placement has not given out would raise `max_ts`, and commits above it
 //! would be hidden from the transactions that begin next. One question serves all requests that wait.
 
 use std::sync::Arc;

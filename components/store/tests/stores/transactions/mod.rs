@@ -44,7 +44,7 @@ fn known_at(mut cluster: Cluster, version: ClusterVersion) -> Cluster {
     cluster
 }
 
-/// Returns three stores whose leader has chosen a commit timestamp, and has its floor at 10.
+/// Returns three stores whose leader has chosen a commit timestamp, and has its `max_ts` at 10.
 fn three_stores() -> Cluster {
     let mut cluster = known(Cluster::with_stores(3));
     cluster.grow_to_three_voters();
@@ -246,7 +246,7 @@ fn without_placement_a_new_leader_takes_no_prewrite() {
 }
 
 #[test]
-fn a_timestamp_that_placement_has_not_given_out_raises_no_floor() {
+fn a_timestamp_that_placement_has_not_given_out_does_not_raise_max_ts() {
     let mut cluster = three_stores();
     let [made_up, given, later] =
         [KNOWN + 9, KNOWN + 1, KNOWN + 3].map(|ts| cluster.start_read(FIRST, get("a", ts)));

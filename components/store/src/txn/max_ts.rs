@@ -2,11 +2,11 @@
 //!
 //! No version may appear at a timestamp at which its key was read already. One lock orders the two steps that see to this:
 //!
-//! - A read raises the *floor* to its timestamp. If an entry under way may commit one of its keys by then, it waits for that entry.
-//! - An entry gets a timestamp above the floor, and its keys count as under way until its writes are visible.
+//! - A read raises `max_ts` to its timestamp. If an entry under way may commit one of its keys by then, it waits for that entry.
+//! - An entry gets a timestamp above `max_ts`, and its keys count as under way until its writes are visible.
 //!
-//! Other leaders have answered reads too. So a leader raises the floor to a new timestamp of placement before it chooses the first
-//! one in a [`super::Tenure`]. A floor that is too high does no harm, so regions share floors, and none is ever reset.
+//! Other leaders have answered reads too. So a leader raises `max_ts` to a new timestamp of placement before it chooses the first
+//! one in a [`super::Tenure`]. A `max_ts` that is too high does no harm, so regions share the slots of a table, and none is ever reset.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -24,14 +24,14 @@ use crate::{
     request::{PendingRead, read::ReadMail},
 };
 
-/// The number of floors. Workers of different regions then seldom wait for one another.
-const FLOOR_COUNT: usize = 32;
+/// The number of slots. Workers of different regions then seldom wait for one another.
+const SLOT_COUNT: usize = 32;
 
 #[derive(Default)]
-pub(crate) struct Floors([Arc<Mutex<Floor>>; FLOOR_COUNT]);
+pub(crate) struct MaxTsTable([Arc<Mutex<MaxTs>>; SLOT_COUNT]);
 
 #[derive(Default)]
-struct Floor {
+struct MaxTs {
     ts: Timestamp,
     last_number: u64,
     entries: BTreeMap<(RegionId, u64), Entry>,
@@ -48,14 +48,14 @@ struct Entry {
 /// The claim of an entry on its keys. Its proposal keeps it until the entry's writes are visible, or its leader has given it up.
 /// Then the reads that have waited begin again.
 pub(crate) struct Claim {
-    floor: Arc<Mutex<Floor>>,
+    max_ts: Arc<Mutex<MaxTs>>,
     place: (RegionId, u64),
     reader: Arc<Mailbox<ReadMail>>,
 }
 
-impl Floors {
+impl MaxTsTable {
     pub(crate) fn raise(&self, region_id: RegionId, ts: Timestamp) {
-        self.floor(region_id).lock().raise(ts);
+        self.slot(region_id).lock().raise(ts);
     }
 
     /// Returns a read that may take its engine snapshot from now on, or keeps it until an entry is applied.
@@ -65,14 +65,15 @@ impl Floors {
             return Some(read);
         };
         let region_id = read.request.context.region_id;
-        let mut floor = self.floor(region_id).lock();
-        floor.raise(query.ts());
-        let mut own = floor.entries.range_mut((region_id, 0)..=(region_id, u64::MAX)).map(|(_, entry)| entry);
+        let mut max_ts = self.slot(region_id).lock();
+        max_ts.raise(query.ts());
+        let mut own =
+            max_ts.entries.range_mut((region_id, 0)..=(region_id, u64::MAX)).map(|(_, entry)| entry);
         match own.rfind(|entry| entry.min_commit_ts <= query.ts() && entry.touches(query)) {
             None => return Some(read),
             Some(entry) if entry.reads.len() < WAITING_READS_MAX => entry.reads.push(read),
             Some(_) => {
-                drop(floor);
+                drop(max_ts);
                 read.request.responder.reply(Err(Error::busy("too many reads wait for a commit")));
             }
         }
@@ -88,11 +89,11 @@ impl Floors {
     ) -> Option<(Timestamp, Claim)> {
         let commands = || requests.iter().filter_map(|request| request.command.txn());
         let read_ts = commands().map(TxnCommand::read_ts).max()?;
-        let choosing = commands().filter(|command| command.needs_floor());
+        let choosing = commands().filter(|command| command.needs_max_ts());
         let mut keys: Vec<_> = choosing.flat_map(TxnCommand::keys).cloned().collect();
         keys.sort_unstable();
-        let floor = self.floor(region_id);
-        let mut locked = floor.lock();
+        let max_ts = self.slot(region_id);
+        let mut locked = max_ts.lock();
         locked.raise(read_ts);
         if keys.is_empty() {
             return None;
@@ -100,25 +101,25 @@ impl Floors {
         locked.last_number += 1;
         let (place, min_commit_ts) = ((region_id, locked.last_number), locked.ts.next());
         locked.entries.insert(place, Entry { min_commit_ts, keys, reads: Vec::new() });
-        Some((min_commit_ts, Claim { floor: Arc::clone(floor), place, reader: Arc::clone(reader) }))
+        Some((min_commit_ts, Claim { max_ts: Arc::clone(max_ts), place, reader: Arc::clone(reader) }))
     }
 
-    /// Checks a region's floor against the newest timestamp of placement, which the caller reads only then.
+    /// Checks a region's `max_ts` against the newest timestamp of placement, which the caller reads only then.
     pub(crate) fn check_invariants(&self, region_id: RegionId, newest: impl FnOnce() -> Timestamp) {
-        let floor = self.floor(region_id).lock();
-        assert!(floor.ts <= newest(), "T12: a floor is a timestamp that placement has given out");
+        let max_ts = self.slot(region_id).lock();
+        assert!(max_ts.ts <= newest(), "T12: max_ts is a timestamp that placement has given out");
         debug_assert!(
-            floor.entries.values().all(|entry| entry.min_commit_ts <= floor.ts.next()),
-            "T10: a floor never falls"
+            max_ts.entries.values().all(|entry| entry.min_commit_ts <= max_ts.ts.next()),
+            "T10: max_ts never falls"
         );
     }
 
-    fn floor(&self, region_id: RegionId) -> &Arc<Mutex<Floor>> {
-        &self.0[usize::try_from(region_id.0 % FLOOR_COUNT as u64).unwrap_or(0)]
+    fn slot(&self, region_id: RegionId) -> &Arc<Mutex<MaxTs>> {
+        &self.0[usize::try_from(region_id.0 % SLOT_COUNT as u64).unwrap_or(0)]
     }
 }
 
-impl Floor {
+impl MaxTs {
     fn raise(&mut self, ts: Timestamp) {
         self.ts = self.ts.max(ts);
     }
@@ -141,7 +142,7 @@ impl Entry {
 
 impl Drop for Claim {
     fn drop(&mut self) {
-        let entry = self.floor.lock().entries.remove(&self.place);
+        let entry = self.max_ts.lock().entries.remove(&self.place);
         assert!(entry.is_some(), "T16: an entry keeps its waiting reads until its claim ends");
         let reads = entry.into_iter().flat_map(|entry| entry.reads);
         self.reader
