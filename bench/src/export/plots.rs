@@ -1,7 +1,7 @@
 //! The charts of the page, each in a section of its own.
 
 use anyhow::Result;
-use chart::{Chart, Line, Mark, Scale, Spot};
+use chart::{Annotation, Chart, Line, Scale, Spot};
 use maud::{Markup, html};
 
 use crate::{
@@ -62,7 +62,7 @@ pub(super) fn of_runs(runs: &[Run<'_>]) -> Result<Markup> {
         x_range: None,
         y,
         lines: lines.into_iter().flatten().collect(),
-        marks: marks(runs),
+        marks: annotations(runs),
         shaded_until: Some(0.0),
     };
     let errors = |run: &Report| match run.error_count() > 0.0 {
@@ -118,29 +118,29 @@ fn percentiles(run: &Report) -> Vec<Spot> {
         .collect()
 }
 
-fn marks(runs: &[Run<'_>]) -> Vec<Mark> {
-    let mut marks = Vec::new();
+fn annotations(runs: &[Run<'_>]) -> Vec<Annotation> {
+    let mut annotations = Vec::new();
     for (colour, (label, run)) in runs.iter().enumerate() {
-        let mark = |at_seconds, flag, text| Mark {
+        let annotation = |at_seconds, flag, text| Annotation {
             x: run.since_warmup(at_seconds),
             colour,
             flag,
             text: format!("{label}: {text}"),
         };
         let end_seconds = run.series.last().map_or(0.0, |last| last.at_seconds);
-        marks.extend(
+        annotations.extend(
             run.events
                 .iter()
                 .filter(|it| it.at_seconds <= end_seconds)
-                .map(|it| mark(it.at_seconds, None, &it.text)),
+                .map(|it| annotation(it.at_seconds, None, &it.text)),
         );
-        marks.extend(
+        annotations.extend(
             (1..)
                 .zip(&run.faults)
-                .map(|(number, it)| mark(it.at_seconds, Some(format!("{number}")), &it.text)),
+                .map(|(number, it)| annotation(it.at_seconds, Some(format!("{number}")), &it.text)),
         );
     }
-    marks
+    annotations
 }
 
 /// Returns the curves of all sweeps. Their colours follow those of the runs.

@@ -1,4 +1,4 @@
-//! A chart of lines as SVG. Its points and marks name their values when the pointer is on them, without a script.
+//! A chart of lines as SVG. Its points and annotations name their values when the pointer is on them, without a script.
 //!
 //! The reports of the load generator and the console draw with it. It must not know the meaning of the values. Start with
 //! [`Chart`].
@@ -35,11 +35,11 @@ pub struct Chart {
     /// The width and the height in pixels, beside letters of 15.
     pub size: (u32, u32),
     pub x: Scale,
-    /// The values of the horizontal axis. Absent: those of the points and marks.
+    /// The values of the horizontal axis. Absent: those of the points and annotations.
     pub x_range: Option<Range<f64>>,
     pub y: Scale,
     pub lines: Vec<Line>,
-    pub marks: Vec<Mark>,
+    pub marks: Vec<Annotation>,
     /// The part of the horizontal axis that is shaded, from its beginning.
     pub shaded_until: Option<f64>,
 }
@@ -65,7 +65,7 @@ pub struct Line {
 pub type Spot = (f64, Option<f64>);
 
 /// A moment on the horizontal axis.
-pub struct Mark {
+pub struct Annotation {
     pub x: f64,
     pub colour: usize,
     /// The text at the top of a line through the whole chart. Absent: a tick above the chart, where it covers nothing.
@@ -96,7 +96,7 @@ impl Chart {
     pub fn draw(&self) -> Result<Option<Markup>> {
         let lines: Vec<_> = self.lines.iter().map(|line| (line, line.pieces(self))).collect();
         let points = || lines.iter().flat_map(|(_, pieces)| pieces.iter().flatten());
-        let xs = points().map(|(x, _)| *x).chain(self.marks.iter().map(|mark| mark.x));
+        let xs = points().map(|(x, _)| *x).chain(self.marks.iter().map(|annotation| annotation.x));
         let given = self.x_range.clone().map(|range| Span { range, is_logarithmic: self.x.is_logarithmic });
         let x = given.or_else(|| Span::around(xs, self.x, 1.0));
         let Some((x, y)) = x.zip(Span::around(points().map(|(_, y)| *y), self.y, 1.08)) else {
@@ -135,7 +135,7 @@ impl Chart {
             @if let Some(until) = self.shaded_until.filter(|until| *until > x.range.start) {
                 rect.shade x=(left) y=(top) width=(across(until) - left) height=(bottom - top) { title { "warm-up" } }
             }
-            @for mark in &self.marks { (mark.draw(across(mark.x), top, bottom)) }
+            @for annotation in &self.marks { (annotation.draw(across(annotation.x), top, bottom)) }
             @for (line, pieces) in &lines {
                 @for piece in pieces {
                     @let has_dots = (line.points.len() <= DOTS_MAX || piece.len() == 1) && !line.is_faint;
@@ -177,7 +177,7 @@ impl Line {
     }
 }
 
-impl Mark {
+impl Annotation {
     fn draw(&self, across: i32, top: i32, bottom: i32) -> Markup {
         html! {
             g.(if self.flag.is_some() { "fault" } else { "event" }) stroke=(colour(self.colour)) {
@@ -233,3 +233,6 @@ impl Ranged for Span {
         self.range.clone()
     }
 }
+
+#[deprecated = "use `Annotation`"]
+pub type Mark = Annotation;

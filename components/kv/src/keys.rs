@@ -21,7 +21,7 @@
 //! | newest version | `76` user key | see [`crate::txn`], as for the next four |
 //! | older version | `77` user key ~commit:8 | `~` is the complement of a timestamp, so the newest comes first |
 //! | lock | `78` user key | |
-//! | mark | `79` user key ~start:8 | |
+//! | status record | `79` user key ~start:8 | |
 //! | large value | `7a` user key ~start:8 | |
 //!
 //! The kind bytes are the letters `c` (clients' sessions), `l` (store-local), `r` (region-local), `s` (system), `u`
@@ -94,13 +94,17 @@ pub enum TxnRow {
     Newest = b'v',
     Older = b'w',
     Lock = b'x',
-    Mark = b'y',
+    Status = b'y',
     Value = b'z',
 }
 
 impl TxnRow {
+    #[deprecated = "use `TxnRow::Status`"]
+    #[expect(non_upper_case_globals, reason = "it stands for a variant")]
+    pub const Mark: TxnRow = TxnRow::Status;
+
     pub const ALL: [TxnRow; 6] =
-        [TxnRow::Archived, TxnRow::Newest, TxnRow::Older, TxnRow::Lock, TxnRow::Mark, TxnRow::Value];
+        [TxnRow::Archived, TxnRow::Newest, TxnRow::Older, TxnRow::Lock, TxnRow::Status, TxnRow::Value];
 
     /// Returns the engine key of a row that a user key has once.
     #[must_use]
@@ -126,7 +130,7 @@ impl TxnRow {
     pub fn split(self, key: &[u8]) -> (&[u8], Timestamp) {
         let body = key.get(1..).unwrap_or_default();
         match (self, body.split_last_chunk()) {
-            (TxnRow::Older | TxnRow::Mark | TxnRow::Value, Some((key, ts))) => {
+            (TxnRow::Older | TxnRow::Status | TxnRow::Value, Some((key, ts))) => {
                 (key, Timestamp(!u64::from_be_bytes(*ts)))
             }
             (TxnRow::Archived | TxnRow::Newest | TxnRow::Lock, _) | (_, None) => (body, Timestamp::ZERO),
@@ -391,7 +395,7 @@ mod tests {
         assert_eq!(&safe_point_key(RegionId(0x0102)), b"r\0\0\0\0\0\0\x01\x02g");
         assert_eq!([TxnRow::Newest, TxnRow::Lock].map(|row| row.key(b"k")), [b"vk", b"xk"]);
         assert_eq!(TxnRow::Older.key_at(b"k", Timestamp(1)), b"wk\xff\xff\xff\xff\xff\xff\xff\xfe");
-        assert_eq!(TxnRow::Mark.key_at(b"k", Timestamp(1)), b"yk\xff\xff\xff\xff\xff\xff\xff\xfe");
+        assert_eq!(TxnRow::Status.key_at(b"k", Timestamp(1)), b"yk\xff\xff\xff\xff\xff\xff\xff\xfe");
         assert_eq!(&lifecycle_mark_key(0x0102), b"lm\0\0\0\0\0\0\x01\x02");
         let tombstone = tombstone_key(RegionId(0x0102), PeerId(0x0304));
         assert_eq!(&tombstone, b"lt\0\0\0\0\0\0\x01\x02\0\0\0\0\0\0\x03\x04");

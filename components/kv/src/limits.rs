@@ -65,8 +65,11 @@ pub const PASSED_DELETIONS_MIN: usize = 64;
 pub const OUTCOME_BYTES_MAX: usize = 8 << 20;
 
 /// The most old versions that one command removes, and the bytes of their keys.
-pub const COLLECT_MARKS_MAX: usize = 1_024;
+pub const COLLECT_RECORDS_MAX: usize = 1_024;
 pub const COLLECT_BYTES_MAX: usize = 256 << 10;
 
 /// The work for the locks, or the archived deletions, among one slice of a scan's versions, in the bytes of a [`crate::read::Budget`].
 pub const LOCK_SLICE_BYTES: usize = 256 << 10;
+
+#[deprecated = "use `COLLECT_RECORDS_MAX`"]
+pub const COLLECT_MARKS_MAX: usize = COLLECT_RECORDS_MAX;

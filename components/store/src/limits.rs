@@ -340,10 +340,10 @@ pub(crate) const LOG_STORE_KEPT_BYTES_MAX: u64 = 32 << 20;
 pub(crate) const LOG_STORE_LAG_BYTES_MAX: u64 = 4 << 30;
 
 /// A log's size and age are known in steps of this size …
-pub(crate) const LOG_MARK_BYTES: u64 = 256 << 10;
+pub(crate) const LOG_SEGMENT_BYTES: u64 = 256 << 10;
 
 /// … or this age.
-pub(crate) const LOG_MARK_AGE: Duration = Duration::from_secs(10);
+pub(crate) const LOG_SEGMENT_AGE: Duration = Duration::from_secs(10);
 
 /// A log is truncated if that frees at least this many bytes, however few entries they are: twenty times what it writes.
 pub(crate) const LOG_TRUNCATE_BYTES_MIN: u64 = 4 << 10;

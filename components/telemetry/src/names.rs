@@ -97,7 +97,7 @@ metrics! {
     TXN_LOCK_WAITS = "sheaf_txn_lock_waits_total", Counter, [], "Requests that have waited for a lock.";
     TXN_DEADLOCKS = "sheaf_txn_deadlocks_total", Counter, [], "Waits for a lock that were ended because of a deadlock.";
     TXN_EXPIRED_LOCKS = "sheaf_txn_expired_locks_total", Counter, [], "Locks of dead clients that this store's lock resolver has ended.";
-    TXN_COLLECTED = "sheaf_txn_collected_total", Counter, [], "Old versions and marks of rollbacks that this store has removed as a leader.";
+    TXN_COLLECTED = "sheaf_txn_collected_total", Counter, [], "Old versions and status records of rollbacks that this store has removed as a leader.";
     TXN_SAFE_POINT_LAG = "sheaf_txn_safe_point_lag_seconds", Gauge, [], "Time by which the removal of old versions is behind the setting version_life.";
 
     SNAPSHOTS_SENT = "sheaf_snapshots_sent_total", Counter, [], "Snapshots sent completely.";

@@ -35,7 +35,7 @@ pub struct Call(usize);
 
 /// A moment among the events of a history.
 #[derive(Clone, Copy, Debug)]
-pub struct Mark(u64, Instant);
+pub struct TimePoint(u64, Instant);
 
 /// A client's request on one key.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -162,13 +162,25 @@ impl History {
     }
 
     /// Returns the present moment.
-    pub fn mark(&mut self, now: Instant) -> Mark {
-        Mark(self.next_place(), now)
+    pub fn time_point(&mut self, now: Instant) -> TimePoint {
+        TimePoint(self.next_place(), now)
+    }
+
+    #[deprecated = "use `time_point`"]
+    pub fn mark(&mut self, now: Instant) -> TimePoint {
+        self.time_point(now)
     }
 
     /// Records a get that has taken effect between two earlier moments, and whose answer has become known later. Gets of several
     /// keys between two adjacent moments claim to show one instant.
-    pub fn record_get(&mut self, client: Client, key: &[u8], value: Option<Vec<u8>>, from: Mark, to: Mark) {
+    pub fn record_get(
+        &mut self,
+        client: Client,
+        key: &[u8],
+        value: Option<Vec<u8>>,
+        from: TimePoint,
+        to: TimePoint,
+    ) {
         self.records.push(Record {
             client,
             key: key.to_vec(),
@@ -234,3 +246,6 @@ impl History {
 
 #[cfg(test)]
 mod tests;
+
+#[deprecated = "use `TimePoint`"]
+pub type Mark = TimePoint;

@@ -21,14 +21,14 @@ use crate::limits::SEEN_RANGES_MAX;
 /// The latest state that a session has seen of each key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Seen {
-    /// Each mark holds from its key to the next one. There is always one at the empty key.
-    marks: BTreeMap<Bytes, Mark>,
+    /// Each observation holds from its key to the next one. There is always one at the empty key.
+    observations: BTreeMap<Bytes, Observation>,
     /// The number of answers without a usable token.
     nameless_count: u64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Mark {
+enum Observation {
     /// The session has seen this state. At first it is the empty one, which every state includes.
     State(Token),
     /// The session has seen a state without a name. `number` counts such answers.
@@ -37,7 +37,10 @@ enum Mark {
 
 impl Default for Seen {
     fn default() -> Seen {
-        Seen { marks: BTreeMap::from([(Bytes::new(), Mark::State(Token::default()))]), nameless_count: 0 }
+        Seen {
+            observations: BTreeMap::from([(Bytes::new(), Observation::State(Token::default()))]),
+            nameless_count: 0,
+        }
     }
 }
 
@@ -45,8 +48,8 @@ impl Seen {
     /// Returns the state that an answer of this region must include. `None`: only the leader can tell.
     pub(super) fn needed(&self, region: &Region) -> Option<Token> {
         let mut needed = Token::default();
-        for mark in self.overlapping(&region.range) {
-            let Mark::State(token) = mark else { return None };
+        for observation in self.overlapping(&region.range) {
+            let Observation::State(token) = observation else { return None };
             if token.region_id == region.id {
                 // All tokens of one region name places in one log.
                 needed = if needed.index > token.index { needed } else { *token };
@@ -72,59 +75,68 @@ impl Seen {
         let Some(token) = token.filter(is_of_region) else {
             self.nameless_count += 1;
             let number = self.nameless_count;
-            return self.change(&region.range, |_| Mark::Nameless { number });
+            return self.change(&region.range, |_| Observation::Nameless { number });
         };
-        self.change(&region.range, |mark| match mark {
-            Mark::State(earlier) if !token.includes(&earlier) => mark,
+        self.change(&region.range, |observation| match observation {
+            Observation::State(earlier) if !token.includes(&earlier) => observation,
             // The leader's answer includes all that was answered before the question.
-            Mark::Nameless { number } if asked_leader_at.is_none_or(|count| count < number) => mark,
-            Mark::State(_) | Mark::Nameless { .. } => Mark::State(token),
+            Observation::Nameless { number } if asked_leader_at.is_none_or(|count| count < number) => {
+                observation
+            }
+            Observation::State(_) | Observation::Nameless { .. } => Observation::State(token),
         });
     }
 
-    fn overlapping(&self, range: &KeyRange) -> impl Iterator<Item = &Mark> {
+    fn overlapping(&self, range: &KeyRange) -> impl Iterator<Item = &Observation> {
         let start_key: &[u8] = &range.start_key;
-        let first = self.marks.range::<[u8], _>((Unbounded, Included(start_key))).next_back();
-        let others = self.marks.range::<[u8], _>((Excluded(start_key), range.end().bound()));
-        first.into_iter().chain(others).map(|(_, mark)| mark)
+        let first = self.observations.range::<[u8], _>((Unbounded, Included(start_key))).next_back();
+        let others = self.observations.range::<[u8], _>((Excluded(start_key), range.end().bound()));
+        first.into_iter().chain(others).map(|(_, observation)| observation)
     }
 
-    fn change(&mut self, range: &KeyRange, change: impl Fn(Mark) -> Mark) {
+    fn change(&mut self, range: &KeyRange, change: impl Fn(Observation) -> Observation) {
         self.cut(&range.start_key);
         if !range.end_key.is_empty() {
             self.cut(&range.end_key);
         }
         let bounds = (Included::<&[u8]>(&range.start_key), range.end().bound());
-        self.marks.range_mut::<[u8], _>(bounds).for_each(|(_, mark)| *mark = change(*mark));
+        self.observations
+            .range_mut::<[u8], _>(bounds)
+            .for_each(|(_, observation)| *observation = change(*observation));
         self.join(range);
-        if self.marks.len() > SEEN_RANGES_MAX {
+        if self.observations.len() > SEEN_RANGES_MAX {
             self.nameless_count += 1;
-            self.marks = BTreeMap::from([(Bytes::new(), Mark::Nameless { number: self.nameless_count })]);
+            self.observations =
+                BTreeMap::from([(Bytes::new(), Observation::Nameless { number: self.nameless_count })]);
         }
     }
 
-    /// Lets a mark begin at a key.
+    /// Lets an observation begin at a key.
     fn cut(&mut self, key: &Bytes) {
-        if !self.marks.contains_key(key) {
-            let (_, mark) =
-                self.marks.range::<Bytes, _>(..key).next_back().expect("there is a mark at the empty key");
-            self.marks.insert(key.clone(), *mark);
+        if !self.observations.contains_key(key) {
+            let (_, observation) = self
+                .observations
+                .range::<Bytes, _>(..key)
+                .next_back()
+                .expect("there is an observation at the empty key");
+            self.observations.insert(key.clone(), *observation);
         }
     }
 
-    /// Removes the marks in and around a range that repeat the one before them.
+    /// Removes the observations in and around a range that repeat the one before them.
     fn join(&mut self, range: &KeyRange) {
-        let mut before = self.marks.range::<[u8], _>((Unbounded, Excluded(&*range.start_key))).next_back();
+        let mut before =
+            self.observations.range::<[u8], _>((Unbounded, Excluded(&*range.start_key))).next_back();
         let end = if range.end_key.is_empty() { Unbounded } else { Included(&*range.end_key) };
         let mut repeated = Vec::new();
-        for entry in self.marks.range::<[u8], _>((Included(&*range.start_key), end)) {
-            if before.is_some_and(|(_, mark)| mark == entry.1) {
+        for entry in self.observations.range::<[u8], _>((Included(&*range.start_key), end)) {
+            if before.is_some_and(|(_, observation)| observation == entry.1) {
                 repeated.push(entry.0.clone());
             }
             before = Some(entry);
         }
         for key in repeated {
-            self.marks.remove(&key);
+            self.observations.remove(&key);
         }
     }
 }
@@ -158,7 +170,7 @@ mod tests {
         seen.note(&whole, None, Some(token(&whole, 9)));
         seen.note(&whole, None, Some(token(&whole, 7)));
         assert_eq!(seen.needed(&whole), Some(token(&whole, 9)), "answers may come in another order");
-        assert_eq!(seen.marks.len(), 1);
+        assert_eq!(seen.observations.len(), 1);
     }
 
     #[test]
@@ -177,7 +189,7 @@ mod tests {
         let merged = region(2, 3, "", "");
         assert_eq!(seen.needed(&merged), Some(token(&parent, 9)));
         seen.note(&merged, None, Some(token(&merged, 12)));
-        assert_eq!(seen.marks.len(), 1);
+        assert_eq!(seen.observations.len(), 1);
     }
 
     #[test]
@@ -204,7 +216,7 @@ mod tests {
             let region = Region { range, ..region(2 + at, 1, "", "") };
             seen.note(&region, None, Some(token(&region, 1)));
         }
-        assert!(seen.marks.len() < SEEN_RANGES_MAX);
+        assert!(seen.observations.len() < SEEN_RANGES_MAX);
         assert_eq!(seen.needed(&region(2, 1, "", "\0")), None);
     }
 }

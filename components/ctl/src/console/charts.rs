@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use chart::{Chart, Mark, Scale, Spot};
+use chart::{Annotation, Chart, Scale, Spot};
 use serde_json::{Value, json};
 
 use crate::{
@@ -90,7 +90,7 @@ pub(super) fn draw(history: &History, events: &[events::Line]) -> Result<Vec<Val
             x_range: Some(x_of(history.span)..0.0),
             y,
             lines: series.iter().map(line_of).collect(),
-            marks: marks(events, history.span, x_of),
+            marks: annotations(events, history.span, x_of),
             shaded_until: None,
         };
         let svg =
@@ -105,21 +105,21 @@ pub(super) fn draw(history: &History, events: &[events::Line]) -> Result<Vec<Val
     CHARTS.into_iter().map(draw).collect()
 }
 
-fn marks(events: &[events::Line], span: Duration, x_of: impl Fn(Duration) -> f64) -> Vec<Mark> {
+fn annotations(events: &[events::Line], span: Duration, x_of: impl Fn(Duration) -> f64) -> Vec<Annotation> {
     let mut ticks = BTreeMap::<u128, Vec<&events::Line>>::new();
     for event in events {
         ticks.entry(u128::from(event.at.0) / (span / TICK_COUNT_MAX).as_millis()).or_default().push(event);
     }
-    let mark = |mut close: Vec<&events::Line>| {
+    let annotation = |mut close: Vec<&events::Line>| {
         close.sort_by_key(|event| !event.is_warning);
         let mut texts: Vec<_> = close.iter().take(TICK_TEXTS_MAX).map(|event| event.text.clone()).collect();
         texts.extend(
             (close.len() > TICK_TEXTS_MAX).then(|| format!("and {} more", close.len() - TICK_TEXTS_MAX)),
         );
         let colour = if close[0].is_warning { RED } else { GREY };
-        Mark { x: x_of(close[0].at.age()), colour, flag: None, text: texts.join("\n") }
+        Annotation { x: x_of(close[0].at.age()), colour, flag: None, text: texts.join("\n") }
     };
-    ticks.into_values().map(mark).collect()
+    ticks.into_values().map(annotation).collect()
 }
 
 /// Returns a scale with round marks for this many bytes, and the bytes of its unit.

@@ -14,7 +14,7 @@ use super::{codec::Version, rows::Rows};
 use crate::{
     Result,
     keys::{TxnRow, archive_point_key},
-    limits::{COLLECT_BYTES_MAX, COLLECT_MARKS_MAX, PASSED_DELETIONS_MIN},
+    limits::{COLLECT_BYTES_MAX, COLLECT_RECORDS_MAX, PASSED_DELETIONS_MIN},
     read::{Budget, live::behind},
 };
 
@@ -68,7 +68,7 @@ impl Deletions {
                 keys.push(Bytes::copy_from_slice(key));
             }
             budget.spend_pair(key, row);
-            if budget.is_spent() || keys.len() == COLLECT_MARKS_MAX || key_bytes >= COLLECT_BYTES_MAX {
+            if budget.is_spent() || keys.len() == COLLECT_RECORDS_MAX || key_bytes >= COLLECT_BYTES_MAX {
                 self.rest = behind(key, &range, false);
                 return ControlFlow::Break(());
             }

@@ -5,7 +5,7 @@
 //! | newest version, archived deletion | form:1, commit:8, start:8, written:8, value |
 //! | older version | replaced:8, then the same |
 //! | lock | kind:1, flags:1, start:8, TTL:8, size:8, for update:8, least commit:8, (`max_ts`:8), keys:4, (length:4, key)…, value |
-//! | mark | commit:8, due:8, (start of the value:8) |
+//! | status record | commit:8, due:8, (start of the value:8) |
 //! | safe point, archive point | timestamp:8 |
 //!
 //! A lock's kind is 0 for a put, 1 for a deletion, 2 if it keeps the value, and 3 if it is pessimistic. Its first key is the primary.
@@ -68,10 +68,10 @@ pub struct LockRow {
 /// The final status of a transaction on one key. Only a newest version with a value has no such record. So the records are
 /// also the index of all that can be collected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct MarkRow {
+pub struct StatusRecord {
     /// Zero: the transaction is rolled back.
     pub commit_ts: Timestamp,
-    /// The safe point from which the mark and its version may go.
+    /// The safe point from which the status record and its version may go.
     pub due_ts: Timestamp,
     /// Names the row of a value that goes with them.
     pub value_ts: Option<Timestamp>,
@@ -234,7 +234,7 @@ impl LockRow {
     }
 }
 
-impl MarkRow {
+impl StatusRecord {
     pub(super) fn encode(self) -> Vec<u8> {
         [self.commit_ts, self.due_ts]
             .into_iter()
@@ -243,9 +243,9 @@ impl MarkRow {
             .collect()
     }
 
-    pub fn decode(mut bytes: impl Buf) -> Result<MarkRow, Malformed> {
+    pub fn decode(mut bytes: impl Buf) -> Result<StatusRecord, Malformed> {
         let [commit_ts, due_ts] = take_timestamps(&mut bytes)?;
-        Ok(MarkRow { commit_ts, due_ts, value_ts: bytes.try_get_u64().ok().map(Timestamp) })
+        Ok(StatusRecord { commit_ts, due_ts, value_ts: bytes.try_get_u64().ok().map(Timestamp) })
     }
 }
 
@@ -278,6 +278,9 @@ fn put_key(bytes: &mut Vec<u8>, key: &[u8]) {
 fn length(count: usize) -> u32 {
     u32::try_from(count).expect("a command is smaller than 4 GiB")
 }
+
+#[deprecated = "use `StatusRecord`"]
+pub type MarkRow = StatusRecord;
 
 #[cfg(test)]
 mod tests {
@@ -328,9 +331,9 @@ mod tests {
             assert_eq!(LockRow::decode(b"k", Bytes::copy_from_slice(&head[..length])), Err(CUT_SHORT));
         }
 
-        let mark = MarkRow { commit_ts: one, due_ts: two, value_ts: None };
-        assert_eq!(mark.encode(), numbers(&[1, 2]));
-        assert_eq!(MarkRow::decode(&mark.encode()[..]), Ok(mark));
+        let record = StatusRecord { commit_ts: one, due_ts: two, value_ts: None };
+        assert_eq!(record.encode(), numbers(&[1, 2]));
+        assert_eq!(StatusRecord::decode(&record.encode()[..]), Ok(record));
     }
 
     #[test]
@@ -346,7 +349,7 @@ mod tests {
         assert_eq!(row.head(), [&[0, 14], &numbers(&[0, 0, 0, 0, 0, 6])[..], b"\0\0\0\x01\0\0\0\0"].concat());
         assert_eq!(LockRow::decode(b"", [row.head(), name].concat().into()), Ok(row));
 
-        let mark = MarkRow::decode(&numbers(&[1, 2, 7])[..]).unwrap();
-        assert_eq!((mark.value_ts, mark.encode()), (Some(Timestamp(7)), numbers(&[1, 2, 7])));
+        let record = StatusRecord::decode(&numbers(&[1, 2, 7])[..]).unwrap();
+        assert_eq!((record.value_ts, record.encode()), (Some(Timestamp(7)), numbers(&[1, 2, 7])));
     }
 }

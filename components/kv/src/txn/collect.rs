@@ -1,4 +1,4 @@
-//! The removal of old versions. A leader searches its region's marks, and every peer removes the same rows at the same index.
+//! The removal of old versions. A leader searches its region's status records, and every peer removes the same rows at the same index.
 
 use std::ops::ControlFlow;
 
@@ -6,18 +6,18 @@ use bytes::Bytes;
 use engine::KvSnapshot;
 use types::{
     KeyRange, RegionId,
-    txn::{Collect, Mark, Timestamp, TxnOutcome},
+    txn::{Collect, StatusRecordKey, Timestamp, TxnOutcome},
 };
 
-use super::{codec::MarkRow, rows::Rows};
+use super::{codec::StatusRecord, rows::Rows};
 use crate::{
     Error, Result,
     keys::{EngineRange, TxnRow, safe_point_key},
-    limits::{COLLECT_BYTES_MAX, COLLECT_MARKS_MAX},
+    limits::{COLLECT_BYTES_MAX, COLLECT_RECORDS_MAX},
     read::Budget,
 };
 
-/// A position in the marks of a region.
+/// A position in the status records of a region.
 pub struct Search {
     region_id: RegionId,
     safe_point: Timestamp,
@@ -28,7 +28,7 @@ pub struct Search {
 impl Search {
     #[must_use]
     pub fn new(region_id: RegionId, range: &KeyRange, safe_point: Timestamp) -> Search {
-        Search { region_id, safe_point, rest: Some(TxnRow::Mark.range(range)) }
+        Search { region_id, safe_point, rest: Some(TxnRow::Status.range(range)) }
     }
 
     #[must_use]
@@ -36,16 +36,16 @@ impl Search {
         self.rest.is_none()
     }
 
-    /// Reads the next marks. Returns the command that removes those which are due, if there are some.
+    /// Reads the next status records. Returns the command that removes those which are due, if there are some.
     pub fn advance(&mut self, snapshot: &dyn KvSnapshot, budget: &mut Budget) -> Result<Option<Collect>> {
         let Some(EngineRange { start_key, end_key }) = self.rest.take() else { return Ok(None) };
-        let (mut marks, mut key_bytes, mut failure) = (Vec::new(), 0, None);
+        let (mut records, mut key_bytes, mut failure) = (Vec::new(), 0, None);
         snapshot.scan(&start_key, &end_key, false, &mut |engine_key, value| {
-            let (key, start_ts) = TxnRow::Mark.split(engine_key);
-            match MarkRow::decode(value) {
-                Ok(mark) if mark.due_ts <= self.safe_point => {
+            let (key, start_ts) = TxnRow::Status.split(engine_key);
+            match StatusRecord::decode(value) {
+                Ok(record) if record.due_ts <= self.safe_point => {
                     key_bytes += key.len();
-                    marks.push(Mark { key: Bytes::copy_from_slice(key), start_ts });
+                    records.push(StatusRecordKey { key: Bytes::copy_from_slice(key), start_ts });
                 }
                 Ok(_) => {}
                 Err(malformed) => {
@@ -54,7 +54,7 @@ impl Search {
                 }
             }
             budget.spend_pair(engine_key, value);
-            if budget.is_spent() || marks.len() == COLLECT_MARKS_MAX || key_bytes >= COLLECT_BYTES_MAX {
+            if budget.is_spent() || records.len() == COLLECT_RECORDS_MAX || key_bytes >= COLLECT_BYTES_MAX {
                 self.rest =
                     Some(EngineRange { start_key: [engine_key, &[0]].concat(), end_key: end_key.clone() });
                 return ControlFlow::Break(());
@@ -62,7 +62,7 @@ impl Search {
             ControlFlow::Continue(())
         })?;
         failure.map_or_else(
-            || Ok((!marks.is_empty()).then_some(Collect { marks, safe_point: self.safe_point })),
+            || Ok((!records.is_empty()).then_some(Collect { marks: records, safe_point: self.safe_point })),
             Err,
         )
     }
@@ -70,25 +70,27 @@ impl Search {
 
 pub(super) fn apply(request: &Collect, rows: &mut Rows<'_>) -> Result<TxnOutcome> {
     rows.raise_point(safe_point_key, request.safe_point)?;
-    for Mark { key, start_ts } in &request.marks {
-        // A deletion may have been replaced since the search, which postpones its mark.
-        let Some(mark) = rows.mark(key, *start_ts)?.filter(|mark| mark.due_ts <= request.safe_point) else {
+    for StatusRecordKey { key, start_ts } in &request.marks {
+        // A deletion may have been replaced since the search, which postpones its status record.
+        let Some(record) =
+            rows.status_record(key, *start_ts)?.filter(|record| record.due_ts <= request.safe_point)
+        else {
             continue;
         };
-        rows.delete(TxnRow::Mark.key_at(key, *start_ts));
-        rows.delete_value(key, mark.value_ts);
+        rows.delete(TxnRow::Status.key_at(key, *start_ts));
+        rows.delete_value(key, record.value_ts);
         let is_newest = |rows: &mut Rows<'_>| {
             Ok::<_, Error>(rows.newest(key)?.is_some_and(|it| it.start_ts == *start_ts))
         };
         // Two commits of one timestamp have one row, and the second may still be read.
         let is_taken_over = rows.has_heads
-            && mark.commit_ts == mark.due_ts
-            && rows.older(key, mark.commit_ts)?.is_some_and(|it| it.start_ts != *start_ts);
-        if mark.commit_ts == mark.due_ts && is_newest(rows)? {
+            && record.commit_ts == record.due_ts
+            && rows.older(key, record.commit_ts)?.is_some_and(|it| it.start_ts != *start_ts);
+        if record.commit_ts == record.due_ts && is_newest(rows)? {
             rows.delete(TxnRow::Newest.key(key));
             rows.delete(TxnRow::Archived.key(key));
-        } else if !mark.commit_ts.is_zero() && !is_taken_over {
-            rows.delete(TxnRow::Older.key_at(key, mark.commit_ts));
+        } else if !record.commit_ts.is_zero() && !is_taken_over {
+            rows.delete(TxnRow::Older.key_at(key, record.commit_ts));
         }
     }
     Ok(TxnOutcome::Done)

@@ -59,7 +59,7 @@ pub(super) fn rollback(request: &Rollback, rows: &mut Rows<'_>) -> Result<TxnOut
             Some(Ending::RolledBack) => {}
             None => {
                 rows.check_above_safe_point(start_ts)?;
-                rows.mark_rolled_back(key, start_ts);
+                rows.record_rollback(key, start_ts);
             }
         }
     }

@@ -9,7 +9,7 @@ use types::{
     txn::{LockKind, Timestamp},
 };
 
-use super::codec::{self, LockRow, MarkRow, Value, Version};
+use super::codec::{self, LockRow, StatusRecord, Value, Version};
 use crate::{
     Error, Result, Round,
     command::Scope,
@@ -75,8 +75,8 @@ impl<'a> Rows<'a> {
         self.get(key, &TxnRow::Older.key_at(key, commit_ts), |row| Ok(Version::decode_older(row)?.1))
     }
 
-    pub(super) fn mark(&mut self, key: &[u8], start_ts: Timestamp) -> Result<Option<MarkRow>> {
-        self.get(key, &TxnRow::Mark.key_at(key, start_ts), MarkRow::decode)
+    pub(super) fn status_record(&mut self, key: &[u8], start_ts: Timestamp) -> Result<Option<StatusRecord>> {
+        self.get(key, &TxnRow::Status.key_at(key, start_ts), StatusRecord::decode)
     }
 
     pub(super) fn value(&mut self, key: &[u8], value: Value) -> Result<Bytes> {
@@ -95,7 +95,7 @@ impl<'a> Rows<'a> {
         if let Some(newest) = newest.filter(|newest| newest.start_ts == start_ts) {
             return Ok(Some(Ending::Committed(newest.commit_ts)));
         }
-        let commit_ts = self.mark(key, start_ts)?.map(|mark| mark.commit_ts);
+        let commit_ts = self.status_record(key, start_ts)?.map(|record| record.commit_ts);
         Ok(commit_ts.map(|ts| if ts.is_zero() { Ending::RolledBack } else { Ending::Committed(ts) }))
     }
 
@@ -159,7 +159,7 @@ impl<'a> Rows<'a> {
         assert!(!row.is_committed, "T2: a transaction has one final status");
         self.unlock(&row.lock.key);
         self.delete_value(&row.lock.key, row.value.row_ts());
-        self.mark_rolled_back(&row.lock.key, row.lock.start_ts);
+        self.record_rollback(&row.lock.key, row.lock.start_ts);
     }
 
     pub(super) fn delete_value(&mut self, key: &[u8], row_ts: Option<Timestamp>) {
@@ -170,19 +170,19 @@ impl<'a> Rows<'a> {
         self.delete(TxnRow::Lock.key(key));
     }
 
-    /// Keeps a transaction from locking a key. Below the safe point it cannot, and a mark might deny a commit that is forgotten.
+    /// Keeps a transaction from locking a key. Below the safe point it cannot, and a status record might deny a commit that is forgotten.
     pub(super) fn shut_out(&mut self, key: &[u8], start_ts: Timestamp) -> Result<()> {
         if !self.has_heads || start_ts > self.safe_point()? {
-            self.mark_rolled_back(key, start_ts);
+            self.record_rollback(key, start_ts);
         }
         Ok(())
     }
 
-    pub(super) fn mark_rolled_back(&mut self, key: &[u8], start_ts: Timestamp) {
-        self.put_mark(
+    pub(super) fn record_rollback(&mut self, key: &[u8], start_ts: Timestamp) {
+        self.put_status_record(
             key,
             start_ts,
-            MarkRow { commit_ts: Timestamp::ZERO, due_ts: start_ts, value_ts: None },
+            StatusRecord { commit_ts: Timestamp::ZERO, due_ts: start_ts, value_ts: None },
         );
     }
 
@@ -206,11 +206,11 @@ impl<'a> Rows<'a> {
             let values = newest.iter().chain([&version]).flat_map(|it| &it.value);
             self.moved_bytes += values.map(Value::inline_bytes).sum::<usize>();
         }
-        let own_mark = MarkRow { commit_ts, due_ts: commit_ts, value_ts: None };
+        let own_record = StatusRecord { commit_ts, due_ts: commit_ts, value_ts: None };
         match newest {
             // Only a blind write of format 2 can be this late. Its primary may be committed, so it cannot be refused.
             Some(newest) if commit_ts < newest.commit_ts && lock.kind == LockKind::Keep => {
-                return self.put_mark(key, start_ts, own_mark);
+                return self.put_status_record(key, start_ts, own_record);
             }
             Some(newest) if commit_ts < newest.commit_ts => {
                 return self.put_older(key, version, &newest);
@@ -224,7 +224,7 @@ impl<'a> Rows<'a> {
             None => {}
         }
         if version.value.is_none() {
-            self.put_mark(key, start_ts, own_mark);
+            self.put_status_record(key, start_ts, own_record);
         }
         self.put_version_row(TxnRow::Newest.key(key), Vec::new(), version);
     }
@@ -287,10 +287,10 @@ impl<'a> Rows<'a> {
         // Commits that keep a value share its row, which goes with the last of them.
         let value_ts =
             version.value.as_ref().and_then(Value::row_ts).filter(|_| version.value != newer.value);
-        self.put_mark(
+        self.put_status_record(
             key,
             version.start_ts,
-            MarkRow { commit_ts: version.commit_ts, due_ts: replaced_ts, value_ts },
+            StatusRecord { commit_ts: version.commit_ts, due_ts: replaced_ts, value_ts },
         );
         let head = replaced_ts.0.to_be_bytes().to_vec();
         self.put_version_row(TxnRow::Older.key_at(key, version.commit_ts), head, version);
@@ -301,8 +301,8 @@ impl<'a> Rows<'a> {
         self.put(engine_key, head, version.value.map(Value::encode).unwrap_or_default());
     }
 
-    fn put_mark(&mut self, key: &[u8], start_ts: Timestamp, mark: MarkRow) {
-        self.put(TxnRow::Mark.key_at(key, start_ts), mark.encode(), Bytes::new());
+    fn put_status_record(&mut self, key: &[u8], start_ts: Timestamp, record: StatusRecord) {
+        self.put(TxnRow::Status.key_at(key, start_ts), record.encode(), Bytes::new());
     }
 
     fn get<T>(

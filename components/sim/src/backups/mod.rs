@@ -13,7 +13,7 @@ use backup::{
     mem::{MemCluster, MemObjects},
 };
 use bytes::Bytes;
-use check::history::{self, Mark};
+use check::history::{self, TimePoint};
 use futures::{
     FutureExt,
     channel::oneshot::Sender,
@@ -57,10 +57,10 @@ struct Restored {
 
 /// The moments of one cut.
 #[derive(Clone, Copy)]
-struct Marks {
-    /// The instant before the first `Confirm`, as two adjacent marks.
-    confirmed: [Mark; 2],
-    released: Option<Mark>,
+struct CutTimes {
+    /// The instant before the first `Confirm`, as two adjacent points.
+    confirmed: [TimePoint; 2],
+    released: Option<TimePoint>,
 }
 
 pub struct Backups {
@@ -78,7 +78,7 @@ pub struct Backups {
     alarms: BTreeMap<u64, Reminder>,
     last_alarm: u64,
     /// The moments of each cut, by its pin, and the pin that was dropped last.
-    marks: BTreeMap<u64, Marks>,
+    cut_times: BTreeMap<u64, CutTimes>,
     last_pin_id: u64,
     restored_count: u64,
 }
@@ -104,7 +104,7 @@ impl Backups {
             calls: BTreeMap::new(),
             alarms: BTreeMap::new(),
             last_alarm: NEXT,
-            marks: BTreeMap::new(),
+            cut_times: BTreeMap::new(),
             last_pin_id: 0,
             restored_count: 0,
         }
@@ -206,20 +206,20 @@ impl Backups {
             }
             Order::Call(store_id, body, caller) => (store_id, *body, caller),
         };
-        let mut mark = || clients.history_mut().mark(instant(world.now()));
+        let mut time_point = || clients.history_mut().time_point(instant(world.now()));
         if let CallBody::Cut(step, pin_id) = body {
             match step {
                 CutStep::Confirm => {
-                    _ = self
-                        .marks
-                        .entry(pin_id)
-                        .or_insert_with(|| Marks { confirmed: [mark(), mark()], released: None })
+                    _ = self.cut_times.entry(pin_id).or_insert_with(|| CutTimes {
+                        confirmed: [time_point(), time_point()],
+                        released: None,
+                    })
                 }
                 CutStep::Release => self
-                    .marks
+                    .cut_times
                     .get_mut(&pin_id)
                     .into_iter()
-                    .for_each(|marks| _ = marks.released.get_or_insert_with(&mut mark)),
+                    .for_each(|cut_times| _ = cut_times.released.get_or_insert_with(&mut time_point)),
                 // A command drops its cut last.
                 CutStep::Unpin => self.last_pin_id = pin_id,
                 CutStep::Hold(_) if self.has_short_holds => {
@@ -241,7 +241,7 @@ impl Backups {
 
     fn record(&mut self, world: &mut World, clients: &mut Clients, restored: &Restored) {
         world.note(format_args!("the backup of pin {} has {} keys", self.last_pin_id, restored.pairs.len()));
-        let Marks { confirmed: [from, instant], released } = self.marks[&self.last_pin_id];
+        let CutTimes { confirmed: [from, instant], released } = self.cut_times[&self.last_pin_id];
         let claims_instant = restored.guarantee == Guarantee::OneInstant || self.shortcut.is_some();
         let to = released.filter(|_| !claims_instant).unwrap_or(instant);
         for key in clients.keys() {

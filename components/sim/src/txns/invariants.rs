@@ -9,7 +9,7 @@ use bytes::Bytes;
 use engine::KvSnapshot;
 use kv::{
     keys::{TxnRow, safe_point_key},
-    txn::codec::{LockRow, MarkRow, Value, Version, decode_safe_point},
+    txn::codec::{LockRow, StatusRecord, Value, Version, decode_safe_point},
 };
 use types::{
     Instant, KeyRange, RegionId, Term,
@@ -37,7 +37,7 @@ pub(super) struct Watch {
 struct KeyRows {
     /// Newest first, each with the commit that has replaced it.
     versions: Vec<(Option<Timestamp>, Version)>,
-    marks: Vec<(Timestamp, MarkRow)>,
+    status_records: Vec<(Timestamp, StatusRecord)>,
     lock: Option<Lock>,
     /// The rows of large values, and the one that the lock names.
     values: BTreeSet<Timestamp>,
@@ -85,14 +85,14 @@ impl Watch {
         book: &mut Book,
     ) -> Option<&'static str> {
         let commits = rows.versions.iter().map(|(_, version)| (version.start_ts, version.commit_ts));
-        // Below the safe point, a question for the status finds nothing, and leaves the mark of a rollback.
-        let marks = rows
-            .marks
+        // Below the safe point, a question for the status finds nothing, and leaves the status record of a rollback.
+        let status_records = rows
+            .status_records
             .iter()
             .filter(|(start_ts, _)| *start_ts > safe_point)
-            .map(|(start_ts, mark)| (*start_ts, mark.commit_ts));
-        for (start_ts, commit_ts) in commits.chain(marks) {
-            // A question leaves such a mark also on a key that the transaction does not lock.
+            .map(|(start_ts, record)| (*start_ts, record.commit_ts));
+        for (start_ts, commit_ts) in commits.chain(status_records) {
+            // A question leaves such a status record also on a key that the transaction does not lock.
             if !commit_ts.is_zero() || book.locked.contains(&(start_ts, key.clone())) {
                 book.on_status(start_ts, commit_ts);
             }
@@ -119,7 +119,7 @@ impl Watch {
         let readable =
             rows.versions.iter().filter(|(replaced_ts, _)| replaced_ts.is_none_or(|ts| ts > safe_point));
         let needed = readable.filter_map(|(_, version)| version.value.as_ref().and_then(Value::row_ts));
-        let doomed = rows.marks.iter().filter_map(|(_, mark)| mark.value_ts);
+        let doomed = rows.status_records.iter().filter_map(|(_, record)| record.value_ts);
         if rows.values != needed.chain(rows.locked_value).chain(doomed).collect() {
             return Some("T27");
         }
@@ -242,7 +242,7 @@ fn read_rows(snapshot: &dyn KvSnapshot, range: &KeyRange) -> Option<BTreeMap<Byt
                     (rows.lock, rows.locked_value) = (Some(row.lock), row.value.row_ts());
                 }
                 TxnRow::Value => _ = rows.values.insert(ts),
-                TxnRow::Mark => rows.marks.push((ts, MarkRow::decode(value).ok()?)),
+                TxnRow::Status => rows.status_records.push((ts, StatusRecord::decode(value).ok()?)),
             }
         }
     }

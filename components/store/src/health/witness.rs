@@ -35,10 +35,10 @@ const ACCEPTED_ROW: &[u8] = b"loss-accepted";
 type Row = (Bytes, Option<Bytes>);
 
 #[derive(Default)]
-pub(crate) struct Witnesses(Mutex<Marks>);
+pub(crate) struct Witnesses(Mutex<SyncMarks>);
 
 #[derive(Default)]
-struct Marks {
+struct SyncMarks {
     /// The last durable mark of this run. Its count is zero before the first one.
     own: SyncMark,
     earlier: BTreeMap<Incarnation, SyncMark>,
@@ -96,7 +96,8 @@ impl Witnesses {
         awaited: BTreeSet<StoreId>,
     ) -> Result<(), OpenError> {
         let oldest = Incarnation(own.incarnation.0.saturating_sub(RUNS_KEPT));
-        let mut marks = Marks { own, forgotten: oldest, awaited, started_at: now, ..Marks::default() };
+        let mut marks =
+            SyncMarks { own, forgotten: oldest, awaited, started_at: now, ..SyncMarks::default() };
         let mut local_rows = Vec::new();
         for (key, value) in log.local_rows()? {
             let mark = decode(&value).map(|[run, count, nonce]| SyncMark {
@@ -195,7 +196,7 @@ impl Witnesses {
     }
 }
 
-impl Marks {
+impl SyncMarks {
     fn take(&mut self, from: StoreId, message: &StoreMessage) {
         let told = match message {
             StoreMessage::Raft(envelope) => envelope.sync_mark.as_deref().copied(),

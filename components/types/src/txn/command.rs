@@ -196,7 +196,7 @@ pub enum Targets {
 /// Removes versions that no read at the safe point or later sees. Only stores propose it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Collect {
-    pub marks: Vec<Mark>,
+    pub marks: Vec<StatusRecordKey>,
     pub safe_point: Timestamp,
 }
 
@@ -209,7 +209,7 @@ pub struct Archive {
 
 /// The name of the row that keeps the status of a transaction on one key.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Mark {
+pub struct StatusRecordKey {
     pub key: Bytes,
     pub start_ts: Timestamp,
 }
@@ -234,7 +234,7 @@ impl TxnCommand {
 
     /// Returns the keys whose rows the command reads or writes.
     pub fn keys(&self) -> impl Iterator<Item = &Bytes> {
-        let (keys, mutations, marks): (&[Bytes], &[Mutation], &[Mark]) = match self {
+        let (keys, mutations, records): (&[Bytes], &[Mutation], &[StatusRecordKey]) = match self {
             TxnCommand::Prewrite(Prewrite { mutations, .. })
             | TxnCommand::LockKeys(LockKeys { mutations, .. }) => (&[], mutations, &[]),
             TxnCommand::Commit(Commit { keys, .. })
@@ -252,7 +252,7 @@ impl TxnCommand {
             TxnCommand::DeleteRange(_) => (&[], &[], &[]),
         };
         let mutated = mutations.iter().map(|mutation| &mutation.key);
-        keys.iter().chain(mutated).chain(marks.iter().map(|mark| &mark.key))
+        keys.iter().chain(mutated).chain(records.iter().map(|record| &record.key))
     }
 
     /// Returns the targets, if the command has some.
@@ -372,7 +372,7 @@ impl TxnCommand {
             TxnCommand::Heartbeat(Heartbeat { primary, .. })
             | TxnCommand::CheckStatus(CheckStatus { primary, .. }) => on_key(primary),
             TxnCommand::Collect(collect) => {
-                collect.marks.iter_mut().try_for_each(|mark| on_key(&mut mark.key))
+                collect.marks.iter_mut().try_for_each(|record| on_key(&mut record.key))
             }
             TxnCommand::DeleteRange(range) => {
                 on_range(range);

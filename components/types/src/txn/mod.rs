@@ -15,8 +15,9 @@ use bytes::Bytes;
 
 pub use self::{
     command::{
-        Archive, Assertion, CheckSecondaries, CheckStatus, Collect, Commit, Guard, Heartbeat, LockKeys, Mark,
-        Mutation, MutationKind, Prewrite, Resolve, Rollback, Targets, TxnCommand, TxnStatus, Unlock,
+        Archive, Assertion, CheckSecondaries, CheckStatus, Collect, Commit, Guard, Heartbeat, LockKeys,
+        Mutation, MutationKind, Prewrite, Resolve, Rollback, StatusRecordKey, Targets, TxnCommand, TxnStatus,
+        Unlock,
     },
     outcome::{Conflict, ConflictReason, KeyError, Locking, Status, TxnOutcome},
     query::{KeyState, LockScan, ReadAt, TxnAnswer, TxnQuery, TxnScan},
@@ -145,3 +146,6 @@ pub type Fate = TxnStatus;
 
 #[deprecated = "use `KeyState`"]
 pub type Found = KeyState;
+
+#[deprecated = "use `StatusRecordKey`"]
+pub type Mark = StatusRecordKey;

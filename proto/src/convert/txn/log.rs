@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use types::txn::{
-    Archive, Assertion, CheckSecondaries, CheckStatus, Collect, Commit, Guard, Heartbeat, LockKeys, Mark,
-    Mutation, MutationKind, Prewrite, Resolve, Rollback, Targets, TxnCommand, TxnStatus, Unlock,
+    Archive, Assertion, CheckSecondaries, CheckStatus, Collect, Commit, Guard, Heartbeat, LockKeys, Mutation,
+    MutationKind, Prewrite, Resolve, Rollback, StatusRecordKey, Targets, TxnCommand, TxnStatus, Unlock,
 };
 
 use crate::{
@@ -33,7 +33,7 @@ messages! {
     TxnStatus => wire::Fate { start_ts, commit_ts }
     Collect => wire::Collect { marks, safe_point }
     Archive => wire::Archive { keys, up_to }
-    Mark => wire::Mark { key, start_ts }
+    StatusRecordKey => wire::Mark { key, start_ts }
 }
 
 enums! {
