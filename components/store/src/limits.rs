@@ -461,7 +461,7 @@ pub(crate) const LONG_READ_TIME_MAX: Duration = Duration::from_secs(30);
 
 /// Keys that the sizer remembers while it counts a region. The parts then differ from equal ones by a thousandth of the
 /// region, and keys of the greatest length take 16 MiB.
-pub(crate) const CUTS_MAX: usize = 2_048;
+pub(crate) const SAMPLED_KEYS_MAX: usize = 2_048;
 
 /// The most parts for which a caller may request keys. The sizer remembers at least four times as many keys, so that
 /// the parts are about equal.

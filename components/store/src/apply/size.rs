@@ -11,7 +11,7 @@ use crate::{
     mail::{Measured, OperationMail, SizeMail},
     shared::Shared,
     size::{
-        Cut, SizeEstimate,
+        SizeEstimate, SplitKey,
         policy::{self, Counting},
     },
 };
@@ -23,7 +23,7 @@ pub(crate) struct Sizing {
     /// The applier ignores counts of an earlier position: a snapshot, a division or another count came after them.
     since: Index,
     /// Keys at which the region could be divided when it was counted last, and its size then.
-    cuts: Vec<Cut>,
+    split_keys: Vec<SplitKey>,
     total: RegionSize,
 }
 
@@ -64,8 +64,8 @@ impl Sizing {
     fn sizes_of_parts(&self, size: &SizeEstimate, regions: &[Region]) -> Vec<SizeEstimate> {
         let mut before = Vec::new();
         for region in regions.iter().skip(1) {
-            match self.cuts.iter().find(|cut| cut.key == region.range.start_key) {
-                Some(cut) => before.push(cut.before),
+            match self.split_keys.iter().find(|split_key| split_key.key == region.range.start_key) {
+                Some(split_key) => before.push(split_key.before),
                 None => return equal_parts(size, regions),
             }
         }
@@ -108,7 +108,7 @@ impl Applier {
     }
 
     /// Takes the result of a count. Returns the keys at which to divide the region, if it is too large.
-    fn on_measured(&mut self, measured: Measured, config: &Config) -> Option<Vec<Cut>> {
+    fn on_measured(&mut self, measured: Measured, config: &Config) -> Option<Vec<SplitKey>> {
         let Measured { position, known, counted } = measured;
         let is_paused = self.is_paused();
         // Without it, the count was begun by an applier that a snapshot has replaced.
@@ -127,10 +127,10 @@ impl Applier {
         size.measured = counted.size;
         size.is_rough = false;
         let part_count = policy::part_count(counted.size, config);
-        let cuts = counted.divide(part_count);
-        (sizing.cuts, sizing.total) = (cuts.clone(), counted.size);
-        tracing::debug!(region = self.region.id.0, size = ?counted.size, parts = cuts.len() + 1, "region is counted");
-        policy::is_too_large(counted.size, config).then_some(cuts)
+        let split_keys = counted.divide(part_count);
+        (sizing.split_keys, sizing.total) = (split_keys.clone(), counted.size);
+        tracing::debug!(region = self.region.id.0, size = ?counted.size, parts = split_keys.len() + 1, "region is counted");
+        policy::is_too_large(counted.size, config).then_some(split_keys)
     }
 
     /// Divides the estimate with the region. Returns the size of each part, its own first.
@@ -168,11 +168,12 @@ impl ApplyWorker {
             sizing.counting.end();
         }
         let Some(measured) = measured else { return };
-        let cuts = applier.on_measured(*measured, &self.shared.config);
+        let split_keys = applier.on_measured(*measured, &self.shared.config);
         // The end of the round writes the new size into the row and the view.
         self.effects.dirty.insert(region_id);
-        let Some(cuts) = cuts else { return };
-        let (keys, version) = (cuts.into_iter().map(|cut| cut.key).collect(), applier.region.epoch.version);
+        let Some(split_keys) = split_keys else { return };
+        let (keys, version) =
+            (split_keys.into_iter().map(|split_key| split_key.key).collect(), applier.region.epoch.version);
         self.shared.router.send_operation(region_id, OperationMail::oversized(version, keys));
     }
 }

@@ -26,7 +26,7 @@ use crate::{
     shared::{Shared, parts},
     size::{
         SizeEstimate,
-        cut::{Cut, Cutter},
+        split_keys::{KeySampler, SplitKey},
     },
 };
 
@@ -64,7 +64,7 @@ struct Scan {
     known: SizeEstimate,
     snapshot: Box<dyn KvSnapshot>,
     walk: SizeWalk,
-    cutter: Cutter,
+    sampler: KeySampler,
 }
 
 impl Worker for Sizer {
@@ -141,7 +141,7 @@ impl Sizer {
                     known: state.size,
                     snapshot,
                     walk,
-                    cutter: Cutter::new(),
+                    sampler: KeySampler::new(),
                 });
             }
             Ok(None) => self.end_without_result(region_id, purpose, Error::RegionNotFound(region_id)),
@@ -162,12 +162,12 @@ impl Sizer {
 
     fn finish(&self, scan: Scan) {
         let region_id = scan.region.id;
-        let counted = scan.cutter.finish();
+        let counted = scan.sampler.finish();
         metrics::counter!(names::SIZE_COUNTED_BYTES).increment(counted.size.size_bytes);
         match scan.purpose {
             Purpose::Answer(part_count, responder) => {
-                let cuts = counted.divide(part_count);
-                let keys = cuts.into_iter().map(|Cut { key, .. }| key).collect();
+                let split_keys = counted.divide(part_count);
+                let keys = split_keys.into_iter().map(|SplitKey { key, .. }| key).collect();
                 let last_split = scan.last_split.map(|split| LastSplit::of(&split));
                 let found = SplitKeys { region: scan.region, keys, size: counted.size, last_split };
                 responder.reply(Ok(found));
@@ -206,7 +206,7 @@ impl Scan {
     fn run_slice(&mut self) -> kv::Result<bool> {
         let mut budget = Budget::new(COUNT_SLICE_BYTES);
         self.walk
-            .advance(&*self.snapshot, &mut budget, |key, size_bytes| self.cutter.visit(key, size_bytes))?;
+            .advance(&*self.snapshot, &mut budget, |key, size_bytes| self.sampler.visit(key, size_bytes))?;
         Ok(self.walk.is_done())
     }
 }

@@ -3,7 +3,7 @@
 //! ```text
 //!  applier                         sizer                     raft worker             placement
 //!   estimate over the limit ──────▶ counts, slice by slice
-//!   ◀─────── size and cuts ────────────┘
+//!   ◀─────── size and split keys ──────┘
 //!   corrects the estimate
 //!   └───── too large: keys ────────────────────────────────▶ reports the region ─────▶ requests the split
 //! ```
@@ -11,13 +11,13 @@
 //! The estimate ([`SizeEstimate`]) costs nothing. A count reads the whole region, so a worker of its own does it, in
 //! slices and with pauses, and [`policy`] decides when.
 
-pub(crate) mod cut;
 mod estimate;
 mod expiring;
 pub(crate) mod policy;
+pub(crate) mod split_keys;
 
 pub(crate) use self::{
-    cut::{Counted, Cut},
     estimate::SizeEstimate,
     expiring::Expiring,
+    split_keys::{Counted, SplitKey},
 };

@@ -11,7 +11,7 @@ use types::{KeyRange, PeerRole, RangeMap, Ranged, Region, RegionId, RegionRoute,
 
 use crate::core::{api::SplitRequest, directory::first_page, limits::SPLIT_KEYS_MAX};
 
-/// A region that gets more keys than this is cut into pieces first. Each piece is one entry, and one fsync on each store.
+/// A region that gets more keys than this is split into pieces first. Each piece is one entry, and one fsync on each store.
 const PIECE_KEYS_MAX: usize = 128;
 
 /// The keys at which regions shall begin, and the regions that hold them.
@@ -72,7 +72,7 @@ impl Plan {
             }
             let voter_count = known.voters.len().max(1);
             let keys_before = keys.len();
-            let keys = first_cuts(keys, voter_count, known.is_piece).into_iter();
+            let keys = first_split_keys(keys, voter_count, known.is_piece).into_iter();
             let keys: Vec<_> = first_page(keys, SPLIT_KEYS_MAX, Bytes::len).collect();
             let is_whole = keys.len() == keys_before;
             let mut request = SplitRequest::new(known.region.id, keys);
@@ -122,8 +122,8 @@ impl Ranged for Known {
     }
 }
 
-/// Returns the keys at which a region is cut first: all of them if they are few, or if the region is a piece.
-fn first_cuts(keys: Vec<Bytes>, voter_count: usize, is_piece: bool) -> Vec<Bytes> {
+/// Returns the keys at which a region is split first: all of them if they are few, or if the region is a piece.
+fn first_split_keys(keys: Vec<Bytes>, voter_count: usize, is_piece: bool) -> Vec<Bytes> {
     let is_shared = !is_piece && voter_count > 1 && keys.len() >= 2 * voter_count;
     if keys.len() <= PIECE_KEYS_MAX && !is_shared {
         return keys;

@@ -7,11 +7,11 @@
 use bytes::Bytes;
 use types::RegionSize;
 
-use crate::limits::CUTS_MAX;
+use crate::limits::SAMPLED_KEYS_MAX;
 
 /// A key at which a region can be divided.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Cut {
+pub(crate) struct SplitKey {
     pub(crate) key: Bytes,
     /// The size of the region's data before the key.
     pub(crate) before: RegionSize,
@@ -19,9 +19,9 @@ pub(crate) struct Cut {
 
 /// The state of a pass over a region's user keys.
 #[derive(Debug)]
-pub(crate) struct Cutter {
+pub(crate) struct KeySampler {
     seen: RegionSize,
-    cuts: Vec<Cut>,
+    split_keys: Vec<SplitKey>,
     distance_bytes: u64,
 }
 
@@ -29,21 +29,21 @@ pub(crate) struct Cutter {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Counted {
     pub(crate) size: RegionSize,
-    cuts: Vec<Cut>,
+    split_keys: Vec<SplitKey>,
 }
 
-impl Cutter {
-    pub(crate) fn new() -> Cutter {
-        Cutter { seen: RegionSize::default(), cuts: Vec::new(), distance_bytes: 1 }
+impl KeySampler {
+    pub(crate) fn new() -> KeySampler {
+        KeySampler { seen: RegionSize::default(), split_keys: Vec::new(), distance_bytes: 1 }
     }
 
     /// Takes the next user key, with the size of all its rows.
     pub(crate) fn visit(&mut self, key: &[u8], size_bytes: u64) {
-        let last_bytes = self.cuts.last().map_or(0, |cut| cut.before.size_bytes);
+        let last_bytes = self.split_keys.last().map_or(0, |split_key| split_key.before.size_bytes);
         // Not at the first key: the first part would be empty.
         if self.seen.key_count > 0 && self.seen.size_bytes - last_bytes >= self.distance_bytes {
-            self.cuts.push(Cut { key: Bytes::copy_from_slice(key), before: self.seen });
-            if self.cuts.len() == CUTS_MAX {
+            self.split_keys.push(SplitKey { key: Bytes::copy_from_slice(key), before: self.seen });
+            if self.split_keys.len() == SAMPLED_KEYS_MAX {
                 self.thin();
             }
         }
@@ -51,16 +51,16 @@ impl Cutter {
     }
 
     pub(crate) fn finish(self) -> Counted {
-        Counted { size: self.seen, cuts: self.cuts }
+        Counted { size: self.seen, split_keys: self.split_keys }
     }
 
     fn thin(&mut self) {
-        while self.cuts.len() > CUTS_MAX / 2 {
+        while self.split_keys.len() > SAMPLED_KEYS_MAX / 2 {
             self.distance_bytes *= 2;
             let (distance_bytes, mut kept_bytes) = (self.distance_bytes, 0);
-            self.cuts.retain(|cut| {
-                let is_kept = cut.before.size_bytes - kept_bytes >= distance_bytes;
-                kept_bytes = if is_kept { cut.before.size_bytes } else { kept_bytes };
+            self.split_keys.retain(|split_key| {
+                let is_kept = split_key.before.size_bytes - kept_bytes >= distance_bytes;
+                kept_bytes = if is_kept { split_key.before.size_bytes } else { kept_bytes };
                 is_kept
             });
         }
@@ -70,17 +70,18 @@ impl Cutter {
 impl Counted {
     /// Returns the keys that divide the region into this many parts of about equal bytes, ascending. There are fewer if
     /// the region has too few keys.
-    pub(crate) fn divide(&self, part_count: u64) -> Vec<Cut> {
-        let mut chosen: Vec<Cut> = Vec::new();
+    pub(crate) fn divide(&self, part_count: u64) -> Vec<SplitKey> {
+        let mut chosen: Vec<SplitKey> = Vec::new();
         let mut from = 0;
         for part in 1..part_count {
             let target = u128::from(self.size.size_bytes) * u128::from(part) / u128::from(part_count);
-            let at =
-                from + self.cuts[from..].partition_point(|cut| u128::from(cut.before.size_bytes) < target);
-            let distance = |at: &usize| u128::from(self.cuts[*at].before.size_bytes).abs_diff(target);
-            let around = at.saturating_sub(1).max(from)..(at + 1).min(self.cuts.len());
+            let at = from
+                + self.split_keys[from..]
+                    .partition_point(|split_key| u128::from(split_key.before.size_bytes) < target);
+            let distance = |at: &usize| u128::from(self.split_keys[*at].before.size_bytes).abs_diff(target);
+            let around = at.saturating_sub(1).max(from)..(at + 1).min(self.split_keys.len());
             let Some(nearest) = around.min_by_key(distance) else { break };
-            chosen.push(self.cuts[nearest].clone());
+            chosen.push(self.split_keys[nearest].clone());
             from = nearest + 1;
         }
         chosen
@@ -124,15 +125,18 @@ mod tests {
     }
 
     fn counted(sizes: impl IntoIterator<Item = u64>) -> Counted {
-        let mut cutter = Cutter::new();
+        let mut sampler = KeySampler::new();
         for (number, size_bytes) in sizes.into_iter().enumerate() {
-            cutter.visit(format!("{number:08}").as_bytes(), size_bytes);
+            sampler.visit(format!("{number:08}").as_bytes(), size_bytes);
         }
-        cutter.finish()
+        sampler.finish()
     }
 
-    fn numbers(cuts: &[Cut]) -> Vec<u64> {
-        cuts.iter().map(|cut| String::from_utf8_lossy(&cut.key).parse().expect("keys are numbers")).collect()
+    fn numbers(split_keys: &[SplitKey]) -> Vec<u64> {
+        split_keys
+            .iter()
+            .map(|split_key| String::from_utf8_lossy(&split_key.key).parse().expect("keys are numbers"))
+            .collect()
     }
 
     #[test]
@@ -169,36 +173,36 @@ mod tests {
         // From one row in a slice to all of them.
         for (budget_bytes, slice_count_min) in [(1, 240), (700, 80), (5_000, 12), (1 << 20, 1)] {
             let mut walk = rows.clone().walk_sizes(RegionTime::default());
-            let (mut cutter, mut slice_count) = (Cutter::new(), 0);
+            let (mut sampler, mut slice_count) = (KeySampler::new(), 0);
             while !walk.is_done() {
-                let visit = |key: &[u8], size_bytes| cutter.visit(key, size_bytes);
+                let visit = |key: &[u8], size_bytes| sampler.visit(key, size_bytes);
                 walk.advance(&*snapshot, &mut Budget::new(budget_bytes), visit).expect("the rows are sound");
                 slice_count += 1;
             }
             assert!(slice_count >= slice_count_min, "{slice_count} slices of {budget_bytes} bytes");
-            let counted = cutter.finish();
+            let counted = sampler.finish();
             assert_eq!(counted.size, RegionSize { size_bytes: 2_000, key_count: 100 });
             assert_eq!(
                 numbers(&counted.divide(2)),
                 [80],
                 "the newest versions alone have their middle at 50"
             );
-            let cuts = counted.divide(1_000);
-            assert_eq!(numbers(&cuts), Vec::from_iter(11..110), "each key is a cut once");
-            for (cut, number) in cuts.iter().zip(11..) {
+            let split_keys = counted.divide(1_000);
+            assert_eq!(numbers(&split_keys), Vec::from_iter(11..110), "each key is a split key once");
+            for (split_key, number) in split_keys.iter().zip(11..) {
                 let size_bytes = sizes.range(..number).map(|(_, size_bytes)| size_bytes).sum();
-                assert_eq!(cut.before, RegionSize { size_bytes, key_count: number - 10 });
+                assert_eq!(split_key.before, RegionSize { size_bytes, key_count: number - 10 });
             }
         }
     }
 
     #[test]
-    fn what_lies_before_a_cut_is_exact() {
+    fn what_lies_before_a_split_key_is_exact() {
         let sizes = [3, 1, 4, 1, 5, 9, 2, 6];
-        for cut in counted(sizes).divide(5) {
-            let at = usize::try_from(numbers(std::slice::from_ref(&cut))[0]).expect("it is small");
+        for split_key in counted(sizes).divide(5) {
+            let at = usize::try_from(numbers(std::slice::from_ref(&split_key))[0]).expect("it is small");
             let size_bytes = sizes[..at].iter().sum();
-            assert_eq!(cut.before, RegionSize { size_bytes, key_count: at as u64 });
+            assert_eq!(split_key.before, RegionSize { size_bytes, key_count: at as u64 });
         }
     }
 
@@ -208,11 +212,14 @@ mod tests {
         let sizes: Vec<u64> = (0..100_000_u64).map(|number| 20 + number * 7_919 % 1_000).collect();
         let counted = counted(sizes.iter().copied());
         assert_eq!(counted.size, RegionSize { size_bytes: sizes.iter().sum(), key_count: 100_000 });
-        assert!(counted.cuts.len() < CUTS_MAX, "memory is bounded");
+        assert!(counted.split_keys.len() < SAMPLED_KEYS_MAX, "memory is bounded");
         for part_count in [2, 3, 7, 32] {
-            let cuts = counted.divide(part_count);
-            assert_eq!(cuts.len() as u64, part_count - 1);
-            let ends = cuts.iter().map(|cut| cut.before.size_bytes).chain([counted.size.size_bytes]);
+            let split_keys = counted.divide(part_count);
+            assert_eq!(split_keys.len() as u64, part_count - 1);
+            let ends = split_keys
+                .iter()
+                .map(|split_key| split_key.before.size_bytes)
+                .chain([counted.size.size_bytes]);
             let mut start = 0;
             for end in ends {
                 let part = (end - start) * part_count;
