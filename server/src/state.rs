@@ -429,7 +429,7 @@ impl Running {
             // The caller may have gone away.
             drop(sender.send(result));
         });
-        self.placement.call(request, responder);
+        self.placement.request(request, responder);
         receiver.await.unwrap_or_else(|_| {
             Err(placement::Error::Unavailable { reason: "the store is stopping".to_owned() })
         })

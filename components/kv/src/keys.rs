@@ -94,17 +94,14 @@ pub enum TxnRow {
     Newest = b'v',
     Older = b'w',
     Lock = b'x',
-    Status = b'y',
+    /// A status record.
+    Mark = b'y',
     Value = b'z',
 }
 
 impl TxnRow {
-    #[deprecated = "use `TxnRow::Status`"]
-    #[expect(non_upper_case_globals, reason = "it stands for a variant")]
-    pub const Mark: TxnRow = TxnRow::Status;
-
     pub const ALL: [TxnRow; 6] =
-        [TxnRow::Archived, TxnRow::Newest, TxnRow::Older, TxnRow::Lock, TxnRow::Status, TxnRow::Value];
+        [TxnRow::Archived, TxnRow::Newest, TxnRow::Older, TxnRow::Lock, TxnRow::Mark, TxnRow::Value];
 
     /// Returns the engine key of a row that a user key has once.
     #[must_use]
@@ -130,7 +127,7 @@ impl TxnRow {
     pub fn split(self, key: &[u8]) -> (&[u8], Timestamp) {
         let body = key.get(1..).unwrap_or_default();
         match (self, body.split_last_chunk()) {
-            (TxnRow::Older | TxnRow::Status | TxnRow::Value, Some((key, ts))) => {
+            (TxnRow::Older | TxnRow::Mark | TxnRow::Value, Some((key, ts))) => {
                 (key, Timestamp(!u64::from_be_bytes(*ts)))
             }
             (TxnRow::Archived | TxnRow::Newest | TxnRow::Lock, _) | (_, None) => (body, Timestamp::ZERO),
@@ -395,7 +392,7 @@ mod tests {
         assert_eq!(&safe_point_key(RegionId(0x0102)), b"r\0\0\0\0\0\0\x01\x02g");
         assert_eq!([TxnRow::Newest, TxnRow::Lock].map(|row| row.key(b"k")), [b"vk", b"xk"]);
         assert_eq!(TxnRow::Older.key_at(b"k", Timestamp(1)), b"wk\xff\xff\xff\xff\xff\xff\xff\xfe");
-        assert_eq!(TxnRow::Status.key_at(b"k", Timestamp(1)), b"yk\xff\xff\xff\xff\xff\xff\xff\xfe");
+        assert_eq!(TxnRow::Mark.key_at(b"k", Timestamp(1)), b"yk\xff\xff\xff\xff\xff\xff\xff\xfe");
         assert_eq!(&lifecycle_mark_key(0x0102), b"lm\0\0\0\0\0\0\x01\x02");
         let tombstone = tombstone_key(RegionId(0x0102), PeerId(0x0304));
         assert_eq!(&tombstone, b"lt\0\0\0\0\0\0\x01\x02\0\0\0\0\0\0\x03\x04");

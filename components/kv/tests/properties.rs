@@ -58,7 +58,7 @@ proptest! {
     #[test]
     fn any_bytes_are_refused_or_a_key(bytes in bytes()) {
         for bytes in (0..=bytes.len()).map(|length| &bytes[..length]) {
-            if let Some(key) = keys::parse(bytes).filter(|key| !matches!(key, Key::Txn(TxnRow::Older | TxnRow::Status | TxnRow::Value, _))) {
+            if let Some(key) = keys::parse(bytes).filter(|key| !matches!(key, Key::Txn(TxnRow::Older | TxnRow::Mark | TxnRow::Value, _))) {
                 prop_assert_eq!(encode(key), bytes);
             }
         }

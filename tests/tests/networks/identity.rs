@@ -61,7 +61,7 @@ async fn no_cluster_carries_out_what_is_meant_for_another() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn init_initialises_no_cluster_if_one_is_expected() -> Result<()> {
+async fn init_creates_no_cluster_if_one_is_expected() -> Result<()> {
     let (mut cluster, _) = alone().await?;
     cluster.wipe(0)?;
     cluster.spawn(0)?;

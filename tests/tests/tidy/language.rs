@@ -12,8 +12,23 @@ const BEGINNINGS: &[&str] = &["What", "Who", "Whose", "Whether", "How", "When", 
 const PHRASES: &[&str] =
     &["give up", "gives up", "giving up", "gave up", "given up", "gives it up", "so many", "whoever"];
 
-/// Words for which the field has its own: placement leader, pending call, overloaded, light client, empty peer, balance.
-const COINED_WORDS: &[&str] = &["placement host", "errand", "crowded", "modest", "blank peer", "levelling"];
+/// Words for which the field has its own: placement leader, pending call, overloaded, light client, empty peer, balance,
+/// bootstrap, transferee, lock resolver, status or outcome.
+const COINED_WORDS: &[&str] = &[
+    "placement host",
+    "errand",
+    "crowded",
+    "modest",
+    "blank peer",
+    "levelling",
+    "founds",
+    "founders",
+    "heirs",
+    "janitors",
+    "the janitor",
+    "the fate",
+    "unknown fate",
+];
 
 /// Phrases that tell how the project came to be. Pages state the present, and commits keep the history.
 const DIARY_PHRASES: &[&str] = &[

@@ -31,7 +31,7 @@ pub(super) const ALL: &[RowKind] = &[
     txn_kind!(Newest),
     txn_kind!(Older),
     txn_kind!(Lock),
-    txn_kind!(Status),
+    txn_kind!(Mark),
     txn_kind!(Value),
     txn_kind!(Archived),
 ];

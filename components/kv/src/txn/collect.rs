@@ -1,4 +1,5 @@
-//! The removal of old versions. A leader searches its region's status records, and every peer removes the same rows at the same index.
+//! The removal of old versions. A leader searches its region's status records, and every peer removes the same rows
+//! at the same index.
 
 use std::ops::ControlFlow;
 
@@ -28,7 +29,7 @@ pub struct Search {
 impl Search {
     #[must_use]
     pub fn new(region_id: RegionId, range: &KeyRange, safe_point: Timestamp) -> Search {
-        Search { region_id, safe_point, rest: Some(TxnRow::Status.range(range)) }
+        Search { region_id, safe_point, rest: Some(TxnRow::Mark.range(range)) }
     }
 
     #[must_use]
@@ -41,7 +42,7 @@ impl Search {
         let Some(EngineRange { start_key, end_key }) = self.rest.take() else { return Ok(None) };
         let (mut records, mut key_bytes, mut failure) = (Vec::new(), 0, None);
         snapshot.scan(&start_key, &end_key, false, &mut |engine_key, value| {
-            let (key, start_ts) = TxnRow::Status.split(engine_key);
+            let (key, start_ts) = TxnRow::Mark.split(engine_key);
             match StatusRecord::decode(value) {
                 Ok(record) if record.due_ts <= self.safe_point => {
                     key_bytes += key.len();
@@ -77,7 +78,7 @@ pub(super) fn apply(request: &Collect, rows: &mut Rows<'_>) -> Result<TxnOutcome
         else {
             continue;
         };
-        rows.delete(TxnRow::Status.key_at(key, *start_ts));
+        rows.delete(TxnRow::Mark.key_at(key, *start_ts));
         rows.delete_value(key, record.value_ts);
         let is_newest = |rows: &mut Rows<'_>| {
             Ok::<_, Error>(rows.newest(key)?.is_some_and(|it| it.start_ts == *start_ts))

@@ -76,7 +76,7 @@ impl<'a> Rows<'a> {
     }
 
     pub(super) fn status_record(&mut self, key: &[u8], start_ts: Timestamp) -> Result<Option<StatusRecord>> {
-        self.get(key, &TxnRow::Status.key_at(key, start_ts), StatusRecord::decode)
+        self.get(key, &TxnRow::Mark.key_at(key, start_ts), StatusRecord::decode)
     }
 
     pub(super) fn value(&mut self, key: &[u8], value: Value) -> Result<Bytes> {
@@ -302,7 +302,7 @@ impl<'a> Rows<'a> {
     }
 
     fn put_status_record(&mut self, key: &[u8], start_ts: Timestamp, record: StatusRecord) {
-        self.put(TxnRow::Status.key_at(key, start_ts), record.encode(), Bytes::new());
+        self.put(TxnRow::Mark.key_at(key, start_ts), record.encode(), Bytes::new());
     }
 
     fn get<T>(

@@ -139,7 +139,7 @@ impl<'a> Recorded<'a> {
         match &result {
             Ok(commit_ts) => book.on_acknowledged(self.place, *commit_ts),
             Err(error) if error.is_undetermined() => {}
-            Err(_) => book.on_status(start_ts, Timestamp::ZERO),
+            Err(_) => book.on_final_status(start_ts, Timestamp::ZERO),
         }
         result.map(drop)
     }

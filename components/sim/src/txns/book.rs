@@ -34,7 +34,7 @@ impl Book {
     }
 
     /// Takes what a client was told, or a key has shown. All must agree.
-    pub(super) fn on_status(&mut self, start_ts: Timestamp, commit_ts: Timestamp) {
+    pub(super) fn on_final_status(&mut self, start_ts: Timestamp, commit_ts: Timestamp) {
         if self.faulty.contains(&start_ts) {
             return;
         }
@@ -48,7 +48,7 @@ impl Book {
 
     /// Takes the commit of the transaction at `place`, which its client was told.
     pub(super) fn on_acknowledged(&mut self, place: usize, commit_ts: Timestamp) {
-        self.on_status(self.records[place].start_ts, commit_ts);
+        self.on_final_status(self.records[place].start_ts, commit_ts);
         self.known_ts = self.known_ts.max(commit_ts);
         for key in self.records[place].writes.keys() {
             let known_ts = self.known_of_keys.entry(key.clone()).or_default();
@@ -64,7 +64,7 @@ impl Book {
     pub(super) fn on_status(&mut self, start_ts: Timestamp, commit_ts: Timestamp) {
         // Another GC coordinator may have asked first, and let the versions go.
         if self.primaries.remove(&start_ts).is_some() {
-            self.on_status(start_ts, commit_ts);
+            self.on_final_status(start_ts, commit_ts);
         }
     }
 

@@ -94,7 +94,7 @@ impl Watch {
         for (start_ts, commit_ts) in commits.chain(status_records) {
             // A question leaves such a status record also on a key that the transaction does not lock.
             if !commit_ts.is_zero() || book.locked.contains(&(start_ts, key.clone())) {
-                book.on_status(start_ts, commit_ts);
+                book.on_final_status(start_ts, commit_ts);
             }
             if rows.lock.as_ref().is_some_and(|lock| lock.start_ts == start_ts) {
                 return Some("T3");
@@ -214,7 +214,7 @@ impl Answers {
             self.declined.entry(prewrite.start_ts).or_default().insert(keys.clone());
         } else if !commit_ts.is_zero() || (*was_declined && !chosen_ts.is_zero()) {
             // Locks of two phases stay so: only a commit can have given them a timestamp.
-            book.on_status(prewrite.start_ts, chosen_ts);
+            book.on_final_status(prewrite.start_ts, chosen_ts);
         }
     }
 }
@@ -242,7 +242,7 @@ fn read_rows(snapshot: &dyn KvSnapshot, range: &KeyRange) -> Option<BTreeMap<Byt
                     (rows.lock, rows.locked_value) = (Some(row.lock), row.value.row_ts());
                 }
                 TxnRow::Value => _ = rows.values.insert(ts),
-                TxnRow::Status => rows.status_records.push((ts, StatusRecord::decode(value).ok()?)),
+                TxnRow::Mark => rows.status_records.push((ts, StatusRecord::decode(value).ok()?)),
             }
         }
     }

@@ -175,7 +175,7 @@ impl Txns {
             let (snapshot, range) = (world.engines(host)?.1.snapshot(), &status.region?.range);
             let mut found = None;
             for rows in
-                [TxnRow::Archived, TxnRow::Older, TxnRow::Lock, TxnRow::Status].map(|kind| kind.range(range))
+                [TxnRow::Archived, TxnRow::Older, TxnRow::Lock, TxnRow::Mark].map(|kind| kind.range(range))
             {
                 let mut visit = |key: &[u8], _: &[u8]| {
                     found = Some(format!("T26: region {region_id} still has the row {}", key.escape_ascii()));

@@ -21,7 +21,7 @@ pub(super) async fn commit(client: &SimClient, shared: &Shared, place: usize) ->
     let (request, keys) = prewrite_of(client, shared, place).await?;
     let start_ts = request.start_ts;
     match decide(client, request).await.filter(|_| !shared.happens(50)) {
-        Some(Timestamp::ZERO) => shared.book.borrow_mut().on_status(start_ts, Timestamp::ZERO),
+        Some(Timestamp::ZERO) => shared.book.borrow_mut().on_final_status(start_ts, Timestamp::ZERO),
         Some(commit_ts) => {
             shared.book.borrow_mut().on_acknowledged(place, commit_ts);
             // A program may end as soon as it has its answer.

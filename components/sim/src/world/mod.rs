@@ -640,6 +640,3 @@ fn carried(message: &StoreMessage) -> StoreMessage {
 fn is_snapshot_end(message: &StoreMessage) -> bool {
     matches!(message, StoreMessage::Snapshot(SnapshotMessage::Ack(ack)) if ack.status == SnapshotStatus::Done)
 }
-
-#[deprecated = "use `Delivery`"]
-pub type Fate = Delivery;

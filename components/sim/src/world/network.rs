@@ -189,6 +189,9 @@ impl Network {
     }
 }
 
+#[deprecated = "use `Delivery`"]
+pub type Fate = Delivery;
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -1,4 +1,4 @@
-//! The size and age of the parts of a peer's log, in a few segments. Entries of an earlier run are not known, and count as nothing.
+//! The size and age of a peer's log, in a few segments. Entries of an earlier run are not known, and count as nothing.
 
 use std::time::Duration;
 

@@ -207,7 +207,7 @@ pub struct Archive {
     pub up_to: Timestamp,
 }
 
-/// The name of the row that keeps the status of a transaction on one key.
+/// The name of the status record of a transaction on one key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StatusRecordKey {
     pub key: Bytes,

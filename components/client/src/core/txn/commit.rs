@@ -145,7 +145,8 @@ impl<C: Cluster> Transaction<C> {
         }
     }
 
-    /// Returns the transaction's status after a prewrite that has failed with `error`. An attempt of unknown outcome may still commit the transaction.
+    /// Returns the transaction's status after a prewrite that has failed with `error`. An attempt of unknown outcome may
+    /// still commit it.
     async fn settle_prewrite(
         &mut self,
         request: &Prewrite,

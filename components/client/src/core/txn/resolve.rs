@@ -293,7 +293,7 @@ async fn find_state(
             {
                 match decide_by_locks(cluster, start_ts, lock.secondaries, lock.min_commit_ts).await? {
                     // The primary takes the status first, and the next answer shows whether a rival was faster.
-                    Some(status) => end_keys(cluster, vec![lock.key], status).await?,
+                    Some(decided) => end_keys(cluster, vec![lock.key], decided).await?,
                     None => request.is_not_async = true,
                 }
             }

@@ -35,7 +35,7 @@ use crate::core::{
 #[derive(Debug)]
 pub(super) struct PendingCall {
     pub(super) job: Job,
-    pub(super) caller: Caller,
+    pub(super) recipient: Recipient,
     pub(super) timing: Timing,
     /// True if the agent has looked for an answer in its memory since the last attempt.
     pub(super) is_recalled: bool,
@@ -55,7 +55,7 @@ pub(super) enum Job {
 
 /// The receiver of an answer.
 #[derive(Debug)]
-pub(super) enum Caller {
+pub(super) enum Recipient {
     Caller(Responder<Answer>),
     /// The agent itself, which leases this number of ids.
     Lease(u64),
@@ -68,8 +68,8 @@ impl Agent {
     pub(crate) fn on_call(&mut self, now: Now, call: Call, responder: Responder<Answer>) {
         self.now = now.monotonic;
         match self.admit(call) {
-            Ok(Continue(job)) => self.begin(job, Caller::External(responder)),
-            Ok(Break(answer)) => self.answer(Caller::External(responder), Ok(answer)),
+            Ok(Continue(job)) => self.begin(job, Recipient::Caller(responder)),
+            Ok(Break(answer)) => self.answer(Recipient::Caller(responder), Ok(answer)),
             Err(error) => responder.reply(Err(error)),
         }
     }
@@ -117,26 +117,26 @@ impl Agent {
     }
 
     /// Begins a call. The end of the round sends it.
-    pub(super) fn begin(&mut self, job: Job, caller: Caller) {
+    pub(super) fn begin(&mut self, job: Job, recipient: Recipient) {
         let id = self.new_request_id();
         self.pending_calls
-            .insert(id, PendingCall { job, caller, timing: Timing::new(self.now), is_recalled: false });
+            .insert(id, PendingCall { job, recipient, timing: Timing::new(self.now), is_recalled: false });
     }
 
     pub(super) fn finish(&mut self, id: u64, result: Result<Answer>) {
         if let Some(pending_call) = self.pending_calls.remove(&id) {
-            self.answer(pending_call.caller, result);
+            self.answer(pending_call.recipient, result);
         }
     }
 
-    fn answer(&mut self, caller: Caller, mut result: Result<Answer>) {
+    fn answer(&mut self, recipient: Recipient, mut result: Result<Answer>) {
         if let Ok(answer) = &mut result {
             self.name_stand_ins(answer);
         }
-        match caller {
-            Caller::External(responder) => responder.reply(result),
-            Caller::Split(split) => self.on_split_route(split, result.and_then(FindRegion::unwrap)),
-            Caller::Lease(count) => {
+        match recipient {
+            Recipient::Caller(responder) => responder.reply(result),
+            Recipient::Split(split) => self.on_split_route(split, result.and_then(FindRegion::unwrap)),
+            Recipient::Lease(count) => {
                 self.is_leasing = false;
                 if let Ok(first_id) = result.and_then(AllocateIds::unwrap) {
                     self.ids.refill(IdBlock::new(first_id, count));
@@ -153,7 +153,7 @@ impl Agent {
         if self.ids.remaining() < ID_LEASE_LOW.max(count) && !self.is_leasing {
             self.is_leasing = true;
             let count = (2 * count + ID_LEASE_LOW).clamp(ID_LEASE_COUNT, IDS_PER_CALL_MAX);
-            self.begin(Job::Pass(AllocateIds { count }.into()), Caller::Lease(count));
+            self.begin(Job::Pass(AllocateIds { count }.into()), Recipient::Lease(count));
         }
         first_id
     }
@@ -240,18 +240,18 @@ impl Agent {
                 Err(error) => Err(error),
             },
         };
-        self.answer(pending_call.caller, result);
+        self.answer(pending_call.recipient, result);
     }
 
     /// Ends the pending calls whose deadline has passed: with an answer from memory if possible, else with the last failure.
     pub(super) fn end_late_pending_calls(&mut self) {
         let late = self.pending_calls.extract_if(.., |_, pending_call| pending_call.timing.is_over(self.now));
-        for (_, PendingCall { job, caller, timing, .. }) in late.collect::<Vec<_>>() {
+        for (_, PendingCall { job, recipient, timing, .. }) in late.collect::<Vec<_>>() {
             let result = self.recall(&job).ok_or_else(|| {
                 metrics::counter!(names::PLACEMENT_CALL_FAILURES).increment(1);
                 timing.into_failure().unwrap_or_else(|| no_answer(&job))
             });
-            self.answer(caller, result);
+            self.answer(recipient, result);
         }
     }
 

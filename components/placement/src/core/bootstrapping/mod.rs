@@ -3,11 +3,11 @@
 //! [`Bootstrapping`] decides for one process that has no identity on disk. It has no clock and no connection: the process says
 //! hello to every other address of `--join`, reports the answers as an [`Event`], and carries out the [`Action`].
 //!
-//! An operator who wants one cluster must never get two. So each store names one *bootstrap store*: the address that sorts first in its own
-//! `--join`. The bootstrap store creates the cluster only if every other store of its list answers, belongs to no cluster, and names the
-//! same bootstrap store. Two bootstrap stores would need the consent of each store that both lists name, and a store names only one. The rule
-//! holds for lists that differ, for stores that have lost their disks, and for messages that are lost, late or repeated, because
-//! a silent store does not consent.
+//! An operator who wants one cluster must never get two. So each store names one *bootstrap store*: the address that sorts first
+//! in its own `--join`. The bootstrap store creates the cluster only if every other store of its list answers, belongs to no
+//! cluster, and names the same bootstrap store. Two bootstrap stores would need the consent of each store that both lists name,
+//! and a store names only one. The rule holds for lists that differ, for stores that have lost their disks, and for messages that
+//! are lost, late or repeated, because a silent store does not consent.
 //!
 //! The cluster begins at the highest version that the bootstrap store and all stores of its list know.
 //!

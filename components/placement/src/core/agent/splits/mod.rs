@@ -16,7 +16,7 @@ use types::{RegionId, RegionRoute, StoreId};
 
 use super::{
     Agent,
-    pending::{Caller, Job, PendingCall},
+    pending::{Job, PendingCall, Recipient},
     split_state::SplitJob,
     timing::Timing,
 };
@@ -71,7 +71,7 @@ impl Agent {
             }
             Some(_) | None => {
                 timing.rest();
-                self.begin(Job::Find(FindRegion::Awaited { region_id, epoch: None }), Caller::Split(id));
+                self.begin(Job::Find(FindRegion::Awaited { region_id, epoch: None }), Recipient::Split(id));
             }
         }
     }
