@@ -219,8 +219,8 @@ impl Client {
         self.write(Work::Put(Pair { key: key.into(), value: value.into(), ttl_seconds: seconds(ttl) })).await
     }
 
-    /// Sets several keys. If a key repeats, its last value wins. This is not atomic: the client sends one batch to each
-    /// region, and each batch is applied as a whole or not at all.
+    /// Sets several keys. If a key repeats, its last value wins. This is not atomic: the client divides the pairs by
+    /// region and by size, and each part is applied as a whole or not at all.
     pub async fn batch_put(
         &self,
         pairs: impl IntoIterator<Item = (impl Into<Bytes>, impl Into<Bytes>)>,

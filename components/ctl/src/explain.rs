@@ -54,18 +54,18 @@ const ENTRIES: &[Entry] = &[
     },
     Entry {
         word: "damaged",
-        meaning: "A copy of a region is damaged, or differs from the others. If a majority is sound, placement replaces it without a command.",
+        meaning: "A copy of a region is damaged, or differs from the others. Placement replaces it without a command if another copy is known to be whole. Among copies that differ, that takes a majority.",
         remedy: "Check the device: sheaf events. If it lasts, keep all data directories, and ask for the reason: sheaf region verify ID",
     },
     Entry {
         word: "disk_full",
-        meaning: "A store has little room beside its reserve and the space for its flushes and compactions. Without any it leads nothing, and refuses writes if no other store has room.",
+        meaning: "A store has little room beside its reserve and the space for its flushes and compactions. Without any it leads nothing, and a region takes no new data if its leader or most of its copies have no room.",
         remedy: "Make room outside of the data directory, or move regions away: sheaf store drain ID",
     },
     Entry {
         word: "diverged",
-        meaning: "The log of a region differs from its leader's at the same place. A disk or the memory of one of the two stores is faulty.",
-        remedy: "Find the faulty machine, then: sheaf store drain ID",
+        meaning: "The log of a region differs from its leader's at the same place. A disk or the memory of one of the two stores is faulty, or other stores have lost committed entries.",
+        remedy: "If the store's log names a committed entry, keep its data directory. Find the faulty machine, then: sheaf store drain ID",
     },
     Entry {
         word: "down",
@@ -90,7 +90,7 @@ const ENTRIES: &[Entry] = &[
     Entry {
         word: "hot-region",
         meaning: "One region takes most of the requests, so one store does most of the work.",
-        remedy: "Placement splits it once it overloads its store, unless balance_by lacks splits. By hand: sheaf region split ID --parts 4",
+        remedy: "Placement splits it once it overloads its store, unless balancing is off or balance_by lacks splits. By hand: sheaf region split ID --parts 4",
     },
     Entry {
         word: "hot-spot",
@@ -130,12 +130,12 @@ const ENTRIES: &[Entry] = &[
     },
     Entry {
         word: "no-reads",
-        meaning: "The store that leads a region has damaged data, and no other store has taken over. Reads that meet the damage fail.",
+        meaning: "The store that leads a region has damaged data or its reads hang, and no other store has taken over. Reads may fail.",
         remedy: "Keep the data directory. Start the stores that are down, so that a sound copy can lead: sheaf region show ID",
     },
     Entry {
         word: "no-writes",
-        meaning: "The leader of a region, or most of its copies, take no writes: disks are full or hang, or the copies are far behind.",
+        meaning: "The leader of a region, or most of its copies, take no writes: disks are full or hang, links are stuck, or the copies are far behind.",
         remedy: "`sheaf check` names the stores and their faults. Make room, or repair the disks; the region then goes on by itself.",
     },
     Entry {
@@ -185,7 +185,7 @@ const ENTRIES: &[Entry] = &[
     },
     Entry {
         word: "slow-disk",
-        meaning: "The stores spend most of their time in fsync, and each one takes 10 ms or more. Every write waits for that.",
+        meaning: "The stores spend most of their time in fsync, and one takes 10 ms or more on average. Every write waits for that.",
         remedy: "Use SSDs that no other program uses. More writes in flight raise the throughput, for they share an fsync.",
     },
     Entry {
@@ -205,7 +205,7 @@ const ENTRIES: &[Entry] = &[
     },
     Entry {
         word: "slow-store",
-        meaning: "One store waits for its disk or its processor, and the others do not. The regions that it leads are slow.",
+        meaning: "One store waits for its disk, its compactions or its processor, and the others do not. The regions that it leads are slow.",
         remedy: "A store with a very slow disk hands over by itself. Else let others lead while you look at the machine: sheaf store drain ID --leaders-only",
     },
     Entry {
@@ -220,7 +220,7 @@ const ENTRIES: &[Entry] = &[
     },
     Entry {
         word: "unfit",
-        meaning: "The store should lead nothing now: its disk is full, slow, stuck or damaged, its links are stuck or slow, it fails repeatedly, its clock is off, it is stopping, or its leaders are drained.",
+        meaning: "The store should lead nothing now: its disk is full, slow, stuck or damaged, its links are stuck or slow, it gets no timestamps, it fails repeatedly, its clock is off, it is stopping, or its leaders are drained.",
         remedy: "Look for \"this store hands over the regions that it leads\" in its log, which names the reason.",
     },
     Entry {

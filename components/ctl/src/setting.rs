@@ -65,7 +65,7 @@ pub enum Verb {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 #[value(rename_all = "snake_case")]
 pub enum Name {
-    /// `on`: copies, leaders and load are spread over the stores. `off`: only repairs go on, and a slow store hands over.
+    /// `on`: copies, leaders and load are spread over the stores. `off`: they are not, but a slow store hands over.
     Balancing,
     /// The time after which the copies on a silent store are replaced, from 10s to 365d.
     ReplaceAfter,

@@ -156,7 +156,7 @@ fn degradation(status: &ClusterStatusResponse) -> Option<Judgement> {
 
 fn health(status: &ClusterStatusResponse) -> Judgement {
     let may_fail = match stores_that_may_fail(status) {
-        0 if copies_wanted(status) == 1 => "No store may fail: --single asks for one copy.".to_owned(),
+        0 if copies_wanted(status) == 1 => "No store may fail: the cluster keeps one copy.".to_owned(),
         0 => "No store may fail.".to_owned(),
         1 => format!("Any one store may fail.{}", zones::sentence(status)),
         count => format!("Any {count} stores may fail.{}", zones::sentence(status)),

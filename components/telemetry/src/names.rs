@@ -51,13 +51,13 @@ metrics! {
 
     PROPOSE_BUSY = "sheaf_propose_busy_total", Counter, [], "Client writes refused as busy because the store's memory limit leaves no room.";
     WRITE_STAGE_SECONDS = "sheaf_write_stage_seconds", Histogram, ["stage"], "Time of a write on its leader: until it is proposed (queue), then durable there (log), then committed (replication), then applied (apply).";
-    REQUESTS_DROPPED = "sheaf_requests_dropped_total", Counter, ["reason"], "Requests dropped before they began, because they had waited in a queue for too long (late), or because their client had disconnected or timed out (not_awaited).";
+    REQUESTS_DROPPED = "sheaf_requests_dropped_total", Counter, ["reason"], "Requests dropped before they began, because their wait in a queue was or would be too long (late), or because their client had disconnected or timed out (not_awaited).";
     RAFT_ROUNDS = "sheaf_raft_rounds_total", Counter, [], "Rounds of the raft workers.";
     RAFT_ROUND_REGIONS = "sheaf_raft_round_regions_total", Counter, [], "Regions with work in a round of a raft worker, counted once per round.";
     RAFT_MESSAGES_SENT = "sheaf_raft_messages_sent_total", Counter, [], "Raft messages that the raft workers sent.";
     RAFT_MESSAGES_RECEIVED = "sheaf_raft_messages_received_total", Counter, [], "Raft messages that the raft workers received.";
-    RAFT_MESSAGES_REFUSED = "sheaf_raft_messages_refused_total", Counter, ["reason"], "Raft messages that this store refused: it has no such peer, its memory limit leaves no room, the content is invalid, or the sender is no member of the region or was declared lost.";
-    RAFT_LOGS_DIVERGED = "sheaf_raft_logs_diverged_total", Counter, [], "Regions whose log on this store differs from the leader's at the same index and term, which means that a disk or memory is faulty.";
+    RAFT_MESSAGES_REFUSED = "sheaf_raft_messages_refused_total", Counter, ["reason"], "Raft messages that this store refused: it has no such peer, the peer sleeps, its memory limit or its disk leaves no room, the content is invalid, or the sender is no member of the region or was declared lost.";
+    RAFT_LOGS_DIVERGED = "sheaf_raft_logs_diverged_total", Counter, [], "Regions whose log on this store differs from the leader's at the same index and term, or in a committed entry. A disk or memory is faulty, or stores have lost writes.";
     RAFT_ELECTIONS = "sheaf_raft_elections_total", Counter, [], "Elections that peers of this store started.";
     RAFT_ELECTIONS_WON = "sheaf_raft_elections_won_total", Counter, [], "Elections that peers of this store won.";
     RAFT_TRANSFERS = "sheaf_raft_transfers_total", Counter, [], "Leader transfers that this store started.";
@@ -85,7 +85,7 @@ metrics! {
     KV_PENDING_COMPACTION_BYTES = "sheaf_kv_pending_compaction_bytes", Gauge, [], "Estimate of the bytes that the KV engine's compactions still have to rewrite.";
     ENGINE_WRITTEN_BYTES = "sheaf_engine_written_bytes_total", Counter, ["source"], "Bytes that the engines have written to files: log_entries, log_states, log_flushes, log_compactions, data_flushes, data_compactions.";
     BACKGROUND_SHARE = "sheaf_background_share_ratio", Gauge, ["work"], "Share of a thread's time that a background job has taken in the last five seconds: scrub, sizes, expiry, versions, reclaim, snapshots, backup.";
-    TRASH_BYTES = "sheaf_trash_bytes", Gauge, [], "Bytes of removed peers' data that the store keeps for an hour.";
+    TRASH_BYTES = "sheaf_trash_bytes", Gauge, [], "Bytes of removed peers' data that the store keeps for up to an hour.";
 
     BACKUP_HOLDS = "sheaf_backup_holds_total", Counter, [], "Attempts at the cut of a backup. Each keeps writes waiting for at most 1.5 s.";
     BACKUP_LAST_SECONDS = "sheaf_backup_last_timestamp_seconds", Gauge, [], "Time that the cluster's last backup shows, in seconds since 1970; 0 if there is none.";
@@ -160,7 +160,7 @@ metrics! {
     PLACEMENT_CALL_FAILURES = "sheaf_placement_call_failures_total", Counter, [], "Requests of this store to placement that timed out.";
     PLACEMENT_REPORTS = "sheaf_placement_reports_total", Counter, [], "Region reports that the placement leader accepted.";
     PLACEMENT_TRANSACTIONS = "sheaf_placement_transactions_total", Counter, [], "Placement transactions proposed.";
-    PLACEMENT_TIMESTAMPS = "sheaf_placement_timestamps_total", Counter, [], "Timestamps given out.";
+    PLACEMENT_TIMESTAMPS = "sheaf_placement_timestamps_total", Counter, [], "Requests for timestamps that the placement leader has served. Each may take many.";
     PLACEMENT_OPERATIONS = "sheaf_placement_operations_total", Counter, ["kind"], "Operations that placement started.";
     PLACEMENT_SCRUBS = "sheaf_placement_scrubs_total", Counter, ["verdict"], "Comparisons of a region's copies that placement has ended.";
     PLACEMENT_DISPUTED = "sheaf_placement_disputed_regions", Gauge, [], "Regions whose copies differed at their last comparison.";

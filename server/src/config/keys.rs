@@ -34,14 +34,14 @@ impl Key {
 
 /// Names that a user may look for here although they belong to the cluster, each with the place where it is set.
 pub(crate) const CLUSTER_SETTINGS: &[(&str, &str)] = &[
-    ("keys", "`sheaf init --keys raw|keyspaces` sets it, and it never changes"),
-    ("key_mode", "`sheaf init --keys raw|keyspaces` sets it, and it never changes"),
-    ("api_version", "`sheaf init --keys raw|keyspaces` sets it, and it never changes"),
+    ("keys", "`sheaf init --keys` sets it, and it never changes"),
+    ("key_mode", "`sheaf init --keys` sets it, and it never changes"),
+    ("api_version", "`sheaf init --keys` sets it, and it never changes"),
     ("cluster_id", "`sheaf init` chooses it at random"),
     ("cluster_version", "`sheaf upgrade finalize` raises it"),
-    ("voter_count", "every region has three voters where there are three stores"),
-    ("max_replicas", "every region has three voters where there are three stores"),
-    ("replication_factor", "every region has three voters where there are three stores"),
+    ("voter_count", "`sheaf setting set copies N` sets it"),
+    ("max_replicas", "`sheaf setting set copies N` sets it"),
+    ("replication_factor", "`sheaf setting set copies N` sets it"),
 ];
 
 /// All keys, in the order of the documentation.
@@ -183,7 +183,7 @@ pub(crate) const KEYS: &[Key] = &[
         name: "election_timeout",
         default: "600ms",
         range: "500ms to 60s",
-        doc: "Time without a message from the leader after which a follower on this store campaigns.",
+        doc: "Time without a message from the leader after which a follower on this store campaigns. A follower that has fortified its leader goes by store heartbeats instead.",
         set: |settings, text| {
             duration(text, 500, 60_000).map(|timeout| settings.store.election_timeout = timeout)
         },
@@ -192,7 +192,7 @@ pub(crate) const KEYS: &[Key] = &[
         name: "heartbeat_interval",
         default: "100ms",
         range: "10ms to 200ms, at most a third of election_timeout",
-        doc: "Time between two heartbeats of a leader, or of this store.",
+        doc: "Time between two heartbeats of a leader, or of this store. An idle store sends one every 200 ms.",
         set: |settings, text| {
             duration(text, 10, 200).map(|interval| settings.store.heartbeat_interval = interval)
         },
@@ -208,7 +208,7 @@ pub(crate) const KEYS: &[Key] = &[
         name: "flush_size",
         default: AUTO,
         range: "1MiB to 64GiB",
-        doc: "Applied bytes after which the data is flushed; best below `kv_memtable_size`. A restart after a crash applies at most this much again.",
+        doc: "Applied bytes after which the data is flushed; best below `kv_memtable_size`. A restart after a crash applies this much again, and more if flushes were behind.",
         set: |settings, text| size(text, 1 << 20, 64 << 30).map(|bytes| settings.store.flush_bytes = bytes),
     },
     Key {
@@ -249,7 +249,7 @@ pub(crate) const KEYS: &[Key] = &[
         name: "reserve_space",
         default: "256MiB",
         range: "0MiB to 1024GiB",
-        doc: "The store refuses writes while its device has less free space beside the room for flushes and compactions.",
+        doc: "The store takes no new data while its device has less free space than this plus the room for flushes and compactions.",
         set: |settings, text| size(text, 0, 1 << 40).map(|bytes| settings.store.reserve_bytes = bytes),
     },
     Key {
@@ -283,7 +283,7 @@ pub(crate) const KEYS: &[Key] = &[
         name: "kv_memtable_size",
         default: AUTO,
         range: "1MiB to 4GiB",
-        doc: "Size of one memtable of the data; there are up to four.",
+        doc: "Size of one memtable of the data; there are up to four. A device below 8 GiB may get smaller ones, also for the log.",
         set: |settings, text| {
             memory(text, 1 << 20, 4 << 30).map(|bytes| settings.engines.kv_memtable_bytes = bytes)
         },

@@ -96,7 +96,7 @@ spec:
             - { name: SHEAF_ADVERTISE_ADDR, value: "$(POD).<name>-stores.<namespace>.svc:20160" }
             - { name: SHEAF_JOIN, value: "<join>" }
             - { name: SHEAF_STORE_CERTS, value: /tmp/certs }
-            # For commands in the pod, which may look at the cluster and not change it.
+            # For commands in the pod, which have the role store.
             - { name: SHEAF_CLUSTER, value: "$(SHEAF_ADVERTISE_ADDR)" }
             - { name: SHEAF_CERTS, value: /tmp/certs }
           ports: [{ name: sheaf, containerPort: 20160 }]

@@ -19,7 +19,7 @@ const APPLY_DELAY: Duration = Duration::from_millis(500);
 /// The flags of `store reclaim`.
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// Also delete the copies of removed peers, which the store keeps for an hour.
+    /// Also delete the copies of removed peers, which the store keeps for up to an hour.
     #[arg(long)]
     trash: bool,
     /// Wait at most this long (such as 30s or 5min), then leave it running. Default: until it has ended.
