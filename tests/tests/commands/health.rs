@@ -493,7 +493,8 @@ async fn one_copy_is_healthy_by_choice_but_not_after_a_recovery() -> Result<()> 
         ensure!(page.contains(words), "{page}");
     }
     says("init --wait-for 1", 0, "Every region has its copies, on 1 store.").await?;
-    says("status", 0, "Healthy. Every region can be read and written. No store may fail: --single").await?;
+    says("status", 0, "Healthy. Every region can be read and written. No store may fail: the cluster")
+        .await?;
     says("check --only regions", 0, "Nothing needs attention").await?;
     says("region list", 0, "1 of 1").await?;
 
