@@ -37,7 +37,7 @@ join() {
     printf -- "$2 %s\n" "$1"-*.cc
 }
 
-# Compiles the library, and its busy parts with this level of optimisation.
+# Compiles the library, and its busy parts with this level of optimisation. The second argument names its use.
 compile() (
     metadata=$(cargo metadata --locked --format-version 1 --filter-platform "$(rustc --print host-tuple)")
     sys=$(crate librocksdb-sys)
@@ -50,7 +50,7 @@ compile() (
     rm -rf "$out" && mkdir -p "$out/parts" && cd "$out/parts"
     { grep -vE "$cold" <<<"$sources" | join hot "$1"; grep -E "$cold" <<<"$sources" | join cold -O0; } >list
     while :; do
-        echo "compiling RocksDB, only this once: $(find . -name '*-??.o' | wc -l) of $(wc -l <list) parts after $SECONDS s"
+        echo "compiling RocksDB $2: $(find . -name '*-??.o' | wc -l) of $(wc -l <list) parts after $SECONDS s"
         sleep 20 >/dev/null 2>&1
     done &
     trap 'kill $!' EXIT
@@ -67,10 +67,10 @@ compile() (
 if [ $# -gt 0 ]; then
     # An optimised library serves as well, but a change of the library would compile the demo again.
     [ -f "$out/cargo.toml" ] && [ ! -d "$out-demo" ] || out+=-demo
-    [ -f "$out/cargo.toml" ] || compile -O0
+    [ -f "$out/cargo.toml" ] || compile -O0 "for the demo alone"
     ROCKSDB_LIB_DIR=$out ROCKSDB_STATIC=1 exec "$@"
 fi
 
-[ -f "$out/cargo.toml" ] || compile -O2
+[ -f "$out/cargo.toml" ] || compile -O2 "for all later builds and tests"
 # After `cargo clean` the link leads nowhere, and Cargo compiles the crate's own RocksDB.
 ln -sf "$out/cargo.toml" .cargo/rocksdb.toml
