@@ -309,6 +309,9 @@ pub(crate) const LOG_KEPT_AGE: Duration = Duration::from_secs(60);
 /// entries …
 pub(crate) const LOG_LAG_BYTES_MAX: u64 = 64 << 20;
 
+/// … and their greatest age: longer than the restart of a machine takes.
+pub(crate) const LOG_LAG_AGE: Duration = Duration::from_secs(600);
+
 /// The log at which a peer in quarantine takes no more entries. It applies none, and so truncates none.
 pub(crate) const QUARANTINE_LOG_BYTES_MAX: u64 = 1 << 30;
 
@@ -327,9 +330,6 @@ pub(crate) const RUNS_KEPT: u64 = 256;
 
 /// The interval at which a store writes the marks of the others. A witness that crashes forgets newer ones.
 pub(crate) const MARKS_SAVE_INTERVAL: Duration = Duration::from_secs(1);
-
-/// … and their greatest age: longer than the restart of a machine takes.
-pub(crate) const LOG_LAG_AGE: Duration = Duration::from_secs(600);
 
 /// Bytes of flushed entries that all peers of a store together keep for peers that are briefly behind: a small part of the log's
 /// memtable, for what stays there is written to a table file.

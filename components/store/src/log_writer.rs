@@ -2,30 +2,45 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use actor::{Now, Worker};
-use engine::LogBatch;
+use actor::{Clock, Now, Worker};
+use engine::{LogBatch, LogEngine};
 use types::{Instant, RegionId};
 
 use crate::{
+    disk::version::ActiveVersion,
+    health::{damage::Damage, own::OwnHealth, witness::Witnesses},
     mail::{LogTask, RaftMail},
     outbox::Outbox,
     ports::Transport,
-    shared::Shared,
+    router::Router,
+    shared::{Shared, parts},
+    stages::Stages,
 };
 
 /// The bytes of entries that count as one item of work for a raft worker. A busy region has few Readies and long rounds, which
 /// must not run on the store's only thread that writes the log.
 const ITEM_BYTES: usize = 2 << 10;
 
+parts! {
+    clock: dyn Clock,
+    damage: Damage,
+    health: OwnHealth,
+    log: dyn LogEngine,
+    router: Router,
+    stages: Stages,
+    version: ActiveVersion,
+    witnesses: Witnesses,
+}
+
 /// The actor that writes logs.
 pub(crate) struct LogWriter {
-    shared: Arc<Shared>,
+    parts: Parts,
     transport: Arc<dyn Transport>,
 }
 
 impl LogWriter {
-    pub(crate) fn new(shared: Arc<Shared>, transport: Arc<dyn Transport>) -> LogWriter {
-        LogWriter { shared, transport }
+    pub(crate) fn new(shared: &Shared, transport: Arc<dyn Transport>) -> LogWriter {
+        LogWriter { parts: Parts::of(shared), transport }
     }
 }
 
@@ -39,20 +54,21 @@ impl Worker for LogWriter {
         let mut joined = join(mail);
         // 1. One write, one fsync.
         if !joined.batch.is_empty() {
-            let witnesses = self.shared.witnesses().filter(|_| joined.is_synced);
+            let witnesses =
+                self.parts.witnesses.if_active(self.parts.version.get()).filter(|_| joined.is_synced);
             joined.batch.local_rows.extend(witnesses.map(|it| it.next_row()));
-            let result = self.shared.log.write(&joined.batch, joined.is_synced);
-            if self.shared.damage.or_fatal("write the log", result).is_none() {
+            let result = self.parts.log.write(&joined.batch, joined.is_synced);
+            if self.parts.damage.or_fatal("write the log", result).is_none() {
                 return;
             }
             if let Some(witnesses) = witnesses {
                 witnesses.on_synced();
                 joined.messages.add_marks(|to| witnesses.own_mark(to));
             }
-            let took = self.shared.clock.monotonic().since(now.monotonic);
-            self.shared.stages.fsync.record(took, usize::from(joined.is_synced));
+            let took = self.parts.clock.monotonic().since(now.monotonic);
+            self.parts.stages.fsync.record(took, usize::from(joined.is_synced));
             if joined.is_synced {
-                self.shared.health.syncs.lock().add(took, joined.batch.entry_bytes());
+                self.parts.health.syncs.lock().add(took, joined.batch.entry_bytes());
             }
             count(&joined, took);
         }
@@ -62,11 +78,11 @@ impl Worker for LogWriter {
         let size_count = joined.batch.entry_bytes() / ITEM_BYTES;
         for (worker, persisted) in joined.persisted {
             let item_count = persisted.len().max(size_count);
-            self.shared.router.raft[worker].send_or_run(item_count, RaftMail::Persisted(persisted));
+            self.parts.router.raft[worker].send_or_run(item_count, RaftMail::Persisted(persisted));
         }
         // After the Readies, so that a peer that ends gets no result later.
         for (worker, recorded) in joined.recorded {
-            self.shared.router.raft[worker].send(RaftMail::Recorded(recorded));
+            self.parts.router.raft[worker].send(RaftMail::Recorded(recorded));
         }
     }
 

@@ -106,7 +106,9 @@ fn await_witnesses(shared: &Shared, peers: &[Peer]) -> Result<(), OpenError> {
         peers.iter().filter_map(|peer| peer.group.configurations().last()).flat_map(|(_, it)| &it.peers);
     let mut awaited: BTreeSet<_> = members.map(|peer| peer.store_id).collect();
     awaited.retain(|id| {
-        shared.witnesses().is_some() && *id != shared.ident.store_id && !shared.fence.is_lost(*id)
+        shared.witnesses.if_active(shared.version.get()).is_some()
+            && *id != shared.ident.store_id
+            && !shared.fence.is_lost(*id)
     });
     let own = SyncMark { incarnation: shared.ident.incarnation, count: 0, nonce: shared.config.seed };
     shared.witnesses.start(&*shared.log, shared.clock.monotonic(), own, awaited)
@@ -298,11 +300,11 @@ fn make_actors(
         let worker = ReadWorker::new(at, Arc::clone(shared));
         actors.push(Box::new(Actor::new(format!("read-{at}"), Arc::clone(mailbox), worker)));
     }
-    let log_writer = LogWriter::new(Arc::clone(shared), Arc::clone(transport));
+    let log_writer = LogWriter::new(shared, Arc::clone(transport));
     actors.push(Box::new(Actor::new("log-writer", Arc::clone(&router.log_writer), log_writer)));
     let snapshot = SnapshotWorker::new(shared, Arc::clone(transport));
     actors.push(Box::new(Actor::new("snapshot", Arc::clone(&router.snapshot), snapshot)));
-    let liveness = Liveness::new(Arc::clone(shared), Arc::clone(transport));
+    let liveness = Liveness::new(shared, Arc::clone(transport));
     actors.push(Box::new(Actor::new("liveness", Arc::clone(&router.liveness), liveness)));
     actors.push(Box::new(Actor::new("upkeep", Arc::clone(&router.upkeep), upkeep)));
     let sizer = Sizer::new(shared);

@@ -78,11 +78,6 @@ macro_rules! parts {
 pub(crate) use parts;
 
 impl Shared {
-    /// Returns the witnesses, if the store may write and send marks.
-    pub(crate) fn witnesses(&self) -> Option<&Witnesses> {
-        self.version.get().has(types::Feature::SyncMarks).then_some(&self.witnesses)
-    }
-
     /// Returns a random number of this run.
     pub(crate) fn run(&self) -> u64 {
         xxhash_rust::xxh3::xxh3_64_with_seed(&self.ident.incarnation.0.to_be_bytes(), self.config.seed)

@@ -1,6 +1,6 @@
 //! Damage of one region, and failures of the store as a whole (decision 0007).
 //!
-//! Damage that no quarantine takes passes through [`Damage::report`], which knows the region and decides what follows. A failed write or
+//! Damage outside a quarantine passes through [`Damage::report`], which knows the region and decides what follows. A failed write or
 //! fsync, a full disk and a lack of file descriptors belong to no region, and end the store. Only this file holds the
 //! [`Fatal`] port, and `cargo tidy` lists the actions that may fail without a region.
 //!

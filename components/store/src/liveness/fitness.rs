@@ -84,7 +84,7 @@ impl Liveness {
         let fitness = &mut self.fitness;
         let are_links_stuck = of_most(live().map(|store| store.link.is_stuck()));
         fitness.stuck = fitness.threads.judge(now).and(Reason::LinksStuck, are_links_stuck);
-        let mut waits = self.shared.health.syncs.lock();
+        let mut waits = self.parts.health.syncs.lock();
         waits.add_read(fitness.threads.read_age());
         fitness.disk.judge(now, &mut waits, live().map(|store| store.sync_micros));
         drop(waits);
@@ -95,7 +95,7 @@ impl Liveness {
         fitness.is_failure_excused |= of_most(live().map(|store| has_failure(store.unfitness)));
         // Transactions need placement. Only behind a broken link can another store do better.
         let is_cut_off = self.stores.values().any(|store| !store.is_connected(now));
-        let lacks_timestamps = is_cut_off && self.shared.health.lacks_timestamps(now);
+        let lacks_timestamps = is_cut_off && self.parts.health.lacks_timestamps(now);
         fitness.stuck = fitness.stuck.and(Reason::NoTimestamps, lacks_timestamps);
     }
 
@@ -116,7 +116,7 @@ impl Liveness {
     pub(super) fn judge_self(&mut self, now: Instant) {
         let before = self.fitness.unfitness;
         match (has_failure(before), has_failure(self.find_reasons(now))) {
-            (false, true) => self.fitness.is_failure_excused = !self.shared.health.may_lead(now),
+            (false, true) => self.fitness.is_failure_excused = !self.parts.health.may_lead(now),
             (true, false) => self.fitness.failures.add(now, u16::from(!self.fitness.is_failure_excused)),
             (false, false) | (true, true) => {}
         }
@@ -129,18 +129,18 @@ impl Liveness {
             self.log_news(reason, unfitness.has(reason));
         }
         let leads_from = if unfitness.is_fit() { now + LEADS_AGAIN_AFTER } else { Instant::MAX };
-        self.shared.health.set_leads_from(leads_from);
-        self.shared.router.broadcast_raft(|| RaftMail::OwnFitness(unfitness));
+        self.parts.health.set_leads_from(leads_from);
+        self.parts.router.broadcast_raft(|| RaftMail::OwnFitness(unfitness));
     }
 
     fn find_reasons(&self, now: Instant) -> Unfitness {
-        let (it, has_probes) = (&self.fitness, self.shared.version.get().has(Feature::Probes));
+        let (it, has_probes) = (&self.fitness, self.parts.version.get().has(Feature::Probes));
         // With `leader_zones` the operator has weighed the distances.
         let minds_distance = it.hands_over_when_slow && it.preference == LeaderPreference::Anywhere;
         Unfitness::default()
             .and(Reason::Stopping, it.is_stopping)
             .and(Reason::Resigned, it.is_resigned)
-            .and(Reason::Damaged, self.shared.damage.is_found())
+            .and(Reason::Damaged, self.parts.damage.is_found())
             .and(Reason::ClockOff, self.clock.is_off())
             .and(Reason::DiskFull, it.is_disk_full)
             .and(Reason::Slow, it.disk.is_slow && it.hands_over_when_slow)

@@ -18,27 +18,45 @@ mod threads;
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use actor::{Now, Worker};
-use engine::LogBatch;
+use engine::{LogBatch, StoreIdent};
 use telemetry::names;
 use types::{Feature, Instant, StoreId};
 
 use self::{clock::WallClock, fitness::Fitness, pair::OtherStore, pulse::Pulse};
 use crate::{
+    config::Config,
+    disk::version::ActiveVersion,
     health::{
+        damage::Damage,
         lease_clock::LeaseClock,
-        own::{self, StoreCondition},
+        own::{self, OwnHealth, StoreCondition},
+        witness::Witnesses,
     },
     limits::{DIGEST_INTERVAL, STORE_HEARTBEAT_INTERVAL_MAX, WEDGED_AFTER},
     mail::{LivenessMail, LogTask, RaftMail, Unreachable},
-    message::{Lane, LinkReport, SleepDigest, SleepMessage, StoreHeartbeat, StoreMessage},
+    message::{Lane, LinkReport, SleepDigest, SleepMessage, StoreHeartbeat, StoreMessage, SupportEpoch},
     outbox::Outbox,
     ports::Transport,
-    shared::Shared,
+    router::Router,
+    shared::{Shared, parts},
 };
+
+parts! {
+    config: Config,
+    damage: Damage,
+    health: OwnHealth,
+    router: Router,
+    version: ActiveVersion,
+    witnesses: Witnesses,
+}
 
 /// The actor that sends heartbeats, and judges the other stores and this one.
 pub(crate) struct Liveness {
-    shared: Arc<Shared>,
+    parts: Parts,
+    ident: StoreIdent,
+    /// A random number of this run.
+    run: u64,
+    own_support: SupportEpoch,
     transport: Arc<dyn Transport>,
     stores: BTreeMap<StoreId, OtherStore>,
     next_heartbeat: Instant,
@@ -52,7 +70,7 @@ pub(crate) struct Liveness {
 }
 
 impl Liveness {
-    pub(crate) fn new(shared: Arc<Shared>, transport: Arc<dyn Transport>) -> Liveness {
+    pub(crate) fn new(shared: &Shared, transport: Arc<dyn Transport>) -> Liveness {
         let now = shared.clock.now();
         Liveness {
             stores: BTreeMap::new(),
@@ -61,8 +79,11 @@ impl Liveness {
             clock: WallClock::new(now.monotonic, own::wall_lead_ms(now)),
             lease_clock: LeaseClock::default(),
             epoch_count: 0,
-            fitness: Fitness::new(&shared),
-            shared,
+            fitness: Fitness::new(shared),
+            parts: Parts::of(shared),
+            ident: shared.ident,
+            run: shared.run(),
+            own_support: shared.own_support(),
             transport,
         }
     }
@@ -71,7 +92,7 @@ impl Liveness {
         match mail {
             LivenessMail::Heartbeat { from, heartbeat } => self.on_heartbeat(now, from, heartbeat),
             LivenessMail::Unreachable { store, how: Unreachable::Refused } => {
-                self.shared.witnesses.excuse(|id| id == store);
+                self.parts.witnesses.excuse(|id| id == store);
                 self.suspect(now, store);
             }
             // The transport reconnects first. Only a refusal shows that no process is there.
@@ -97,13 +118,13 @@ impl Liveness {
             }
             LivenessMail::Digest { from, digest } => self.on_digest(from, digest),
             LivenessMail::Compare { from } => {
-                self.shared.router.broadcast_raft(|| RaftMail::ListSleepers(from));
+                self.parts.router.broadcast_raft(|| RaftMail::ListSleepers(from));
             }
         }
     }
 
     fn on_stores(&mut self, now: Instant, stores: &[StoreId]) {
-        self.shared.witnesses.excuse(|id| !stores.contains(&id));
+        self.parts.witnesses.excuse(|id| !stores.contains(&id));
         let gone: Vec<_> = self.stores.keys().filter(|id| !stores.contains(id)).copied().collect();
         for id in gone {
             // No peer may sleep by an agreement with a store whose heartbeats are ignored.
@@ -113,7 +134,7 @@ impl Liveness {
             }
             self.tell(now, id);
         }
-        for id in stores.iter().filter(|id| **id != self.shared.ident.store_id) {
+        for id in stores.iter().filter(|id| **id != self.ident.store_id) {
             self.stores.entry(*id).or_insert_with(|| OtherStore::new(now, now + DIGEST_INTERVAL)).is_member =
                 true;
         }
@@ -123,14 +144,14 @@ impl Liveness {
         let Some(store) = self.stores.get_mut(&from).filter(|store| store.is_member) else { return };
         metrics::counter!(names::STORE_HEARTBEATS_RECEIVED).increment(1);
         let (was_suspected, is_news) = (store.is_suspected(), store.is_news(&heartbeat));
-        if store.on_heartbeat(now, self.shared.ident.incarnation, heartbeat) {
+        if store.on_heartbeat(now, self.ident.incarnation, heartbeat) {
             // Both clocks of this machine may have stood still, as in a hypervisor's pause: leases may have ended
             // meanwhile.
             tracing::debug!(
                 store = from.0,
                 "the wall clock of another store has gained on this one's clocks"
             );
-            self.shared.health.distrust_leases(now);
+            self.parts.health.distrust_leases(now);
         }
         if was_suspected && store.is_live() {
             tracing::info!(name: telemetry::EVENT, store = from.0, "store {from} is back");
@@ -154,7 +175,7 @@ impl Liveness {
     fn tell(&mut self, now: Instant, id: StoreId) {
         let health = self.stores.get_mut(&id).and_then(|store| store.judge(now));
         if let Some(health) = health {
-            self.shared.router.broadcast_raft(|| RaftMail::OtherHealth(id, health));
+            self.parts.router.broadcast_raft(|| RaftMail::OtherHealth(id, health));
         }
     }
 
@@ -174,14 +195,15 @@ impl Liveness {
 
     fn send_heartbeats(&mut self, now: Now) {
         let (wall, now) = (now.wall, now.monotonic);
-        let own = self.shared.ident.incarnation;
+        let own = self.ident.incarnation;
         let mut outbox = Outbox::default();
         let (is_wedged, is_at_rest) = (self.is_wedged(now), self.is_at_rest());
-        let has_probes = self.shared.version.get().has(Feature::Probes);
-        let (witnesses, support_request) = (self.shared.witnesses(), self.request_support(now));
+        let has_probes = self.parts.version.get().has(Feature::Probes);
+        let (witnesses, support_request) =
+            (self.parts.witnesses.if_active(self.parts.version.get()), self.request_support(now));
         if let Some(local_rows) = witnesses.map(|it| it.take_unsaved(now)).filter(|rows| !rows.is_empty()) {
             let batch = LogBatch { local_rows, ..LogBatch::default() };
-            self.shared.router.log_writer.send(LogTask { batch, ..LogTask::default() });
+            self.parts.router.log_writer.send(LogTask { batch, ..LogTask::default() });
         }
         for (id, store) in self.stores.iter_mut().filter(|(_, store)| !is_wedged && store.is_member) {
             let heartbeat = store.next_heartbeat(own, wall, self.fitness.unfitness);
@@ -216,7 +238,7 @@ impl Liveness {
             }
         }
         outbox.send(&*self.transport);
-        for (pulse, mailbox) in self.pulses.iter_mut().zip(&self.shared.router.raft) {
+        for (pulse, mailbox) in self.pulses.iter_mut().zip(&self.parts.router.raft) {
             pulse.request(now).into_iter().for_each(|number| mailbox.send(RaftMail::Pulse(number)));
         }
     }
@@ -224,12 +246,12 @@ impl Liveness {
     /// Shows the judgements to operators, and to the snapshot worker.
     fn publish(&self, now: Instant) {
         let lanes = self.stores.iter().map(|(id, store)| (*id, store.link.snapshot_lanes()));
-        *self.shared.health.snapshot_lanes.lock() = lanes.collect();
+        *self.parts.health.snapshot_lanes.lock() = lanes.collect();
         let suspected: Vec<_> =
             self.stores.iter().filter(|(_, store)| store.is_suspected()).map(|(id, _)| *id).collect();
         metrics::gauge!(names::STORE_SUSPECTED).set(suspected.len() as f64);
         let others = self.stores.iter().map(|(id, store)| (*id, store.unfitness));
-        *self.shared.health.condition.lock() = StoreCondition {
+        *self.parts.health.condition.lock() = StoreCondition {
             unfitness: self.fitness.unfitness,
             clock_offset_ms: self.clock.offset_ms(),
             suspected,
@@ -256,7 +278,7 @@ impl Liveness {
         let live = self.stores.values().filter(|store| store.is_live());
         let others_ms: Vec<i64> = live.filter_map(|store| store.clock.lead_ms()).collect();
         self.clock.judge(now.monotonic, own::wall_lead_ms(now), &others_ms);
-        self.shared.health.set_time(
+        self.parts.health.set_time(
             self.clock.lead_ms(),
             self.clock.settled_lead_ms(),
             self.clock.is_doubted(now.monotonic),
@@ -269,7 +291,7 @@ impl Liveness {
         if self.is_at_rest() && self.stores.values().all(OtherStore::is_live) {
             STORE_HEARTBEAT_INTERVAL_MAX
         } else {
-            self.shared.config.heartbeat_interval.min(STORE_HEARTBEAT_INTERVAL_MAX)
+            self.parts.config.heartbeat_interval.min(STORE_HEARTBEAT_INTERVAL_MAX)
         }
     }
 

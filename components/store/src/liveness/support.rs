@@ -8,27 +8,26 @@ use crate::message::{Lane, StoreMessage, SupportEpoch, SupportMessage, SupportRe
 impl Liveness {
     /// Returns the request for this round's heartbeats. The store answers its own at once.
     pub(super) fn request_support(&self, now: Instant) -> Option<SupportRequest> {
-        let shared = &self.shared;
-        shared.version.get().has(Feature::Support).then(|| {
-            shared.health.support.renew(
-                shared.ident.store_id,
-                shared.own_support(),
+        self.parts.version.get().has(Feature::Support).then(|| {
+            self.parts.health.support.renew(
+                self.ident.store_id,
+                self.own_support,
                 now,
                 self.lease_clock.lead_at(now),
             );
-            SupportRequest { run: shared.run(), sent_at: now }
+            SupportRequest { run: self.run, sent_at: now }
         })
     }
 
     /// Answers the request in a new heartbeat. With the next own heartbeat, the answer would leave a gap between two leases.
     pub(super) fn give_support(&mut self, now: Instant, to: StoreId, request: Option<SupportRequest>) {
         let Some(store) = self.stores.get_mut(&to) else { return };
-        let Some(request) = request.filter(|_| self.shared.version.get().has(Feature::Support)) else {
+        let Some(request) = request.filter(|_| self.parts.version.get().has(Feature::Support)) else {
             return store.given_support.stop();
         };
         let next_epoch = || {
             self.epoch_count += 1;
-            SupportEpoch::new(self.shared.run(), self.epoch_count)
+            SupportEpoch::new(self.run, self.epoch_count)
         };
         let epoch =
             if store.is_live() { store.given_support.renew(now, request.run, next_epoch) } else { None };
@@ -51,13 +50,13 @@ impl Liveness {
         let (SupportRequest { run, sent_at }, Some(store)) = (request, self.stores.get_mut(&from)) else {
             return;
         };
-        if run != self.shared.run() || sent_at > now || sent_at <= store.received_support.0 {
+        if run != self.run || sent_at > now || sent_at <= store.received_support.0 {
             return;
         }
         store.received_support = (sent_at, epoch);
         store.link.on_round_trip(now, now.since(sent_at));
         if let Some(epoch) = epoch {
-            self.shared.health.support.renew(from, epoch, sent_at, self.lease_clock.lead_at(sent_at));
+            self.parts.health.support.renew(from, epoch, sent_at, self.lease_clock.lead_at(sent_at));
         }
         self.tell(now, from);
     }

@@ -46,7 +46,7 @@ impl Peer {
             self.drive_merge(now, shared, out);
             self.advance_closing(now, shared, out);
         }
-        self.ask_membership(now, &shared.fence, out);
+        self.request_membership(now, &shared.fence, out);
     }
 
     /// Takes the steps that wait for entries to be applied.

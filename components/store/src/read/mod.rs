@@ -179,7 +179,9 @@ impl ReadWorker {
                     self.begin((now.monotonic, time), read, region, token, &shown, &mut slice_bytes);
                 }
                 // The lease has ended meanwhile.
-                Ok(None) => self.ask_quorum(PendingRead { request: read.request, arrived: read.arrived }),
+                Ok(None) => {
+                    self.request_read_index(PendingRead { request: read.request, arrived: read.arrived })
+                }
                 Err(error) => read.request.responder.reply(Err(error)),
             }
         }
@@ -267,7 +269,7 @@ impl ReadWorker {
                 let read = Box::new(ConfirmedRead { request, arrived, proof });
                 self.shared.router.send_apply(region_id, ApplyMail::Await { region_id, index, read });
             }
-            Route::ReadIndex => self.ask_quorum(PendingRead { request, arrived }),
+            Route::ReadIndex => self.request_read_index(PendingRead { request, arrived }),
         }
     }
 
@@ -302,7 +304,7 @@ impl ReadWorker {
         }
     }
 
-    fn ask_quorum(&self, read: PendingRead) {
+    fn request_read_index(&self, read: PendingRead) {
         self.shared.router.send_raft(read.request.context.region_id, RaftMail::ReadIndex(read));
     }
 }

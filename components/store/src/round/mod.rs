@@ -196,7 +196,7 @@ impl RaftWorker {
                 followers.into_iter().for_each(|it| self.on_release(now.monotonic, from, step, it))
             }
             RaftMail::Misdirected(region_id) => {
-                self.peers.get_mut(&region_id).into_iter().for_each(|peer| self.support.ask_leader(peer))
+                self.peers.get_mut(&region_id).into_iter().for_each(|peer| self.support.probe_leader(peer))
             }
             RaftMail::ListSleepers(to) => self.list_sleepers(to),
             RaftMail::StoreUnreachable(store) => self.on_unreachable(now.monotonic, store),
@@ -221,7 +221,7 @@ impl RaftWorker {
         let store_id = self.shared.ident.store_id;
         let check_time = |()| peer.region().map_or(Ok(()), |region| self.time.check(store_id, region));
         if let Err(error) = peer.check_context(store_id, &proposal.context).and_then(check_time) {
-            self.support.ask_leader(peer);
+            self.support.probe_leader(peer);
             return proposal.responder.reply(Err(error));
         }
         let health_of = |store| self.others.health_of(store).unfitness;

@@ -186,7 +186,7 @@ impl Peer {
     }
 
     /// Asks every store that has, or had, a peer of the region whether this peer is still one of them.
-    pub(in crate::operation) fn ask_membership(
+    pub(in crate::operation) fn request_membership(
         &mut self,
         now: Instant,
         fence: &Fence,

@@ -51,7 +51,7 @@ impl RaftWorker {
                 continue;
             }
             if matches!(&peer.standing, Standing::Following(it) if it.leader_store == from) {
-                self.support.ask_leader(peer);
+                self.support.probe_leader(peer);
             } else if peer.wake_if_led_on(now, from) {
                 peer.touch(&mut self.touched);
             }

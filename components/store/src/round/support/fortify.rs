@@ -30,7 +30,7 @@ impl Support {
         let is_pre_vote = matches!(envelope.message.body, MessageBody::VoteRequest { is_pre_vote: true, .. });
         let is_taken = peer.on_message(now, envelope);
         if term > peer.group.term() && !is_pre_vote {
-            return self.ask_leader(peer);
+            return self.probe_leader(peer);
         }
         if !is_taken || epoch.is_none() || term != peer.group.term() {
             return;

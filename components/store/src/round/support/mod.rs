@@ -64,7 +64,7 @@ impl Support {
         self.update_standing(now, peer, others, shared);
         if peer.is_quarantined {
             // The leader learns of the quarantine from the answer to its heartbeat.
-            self.ask_leader(peer);
+            self.probe_leader(peer);
         }
         self.awake.note(now, peer);
     }

@@ -73,7 +73,7 @@ impl Releases {
 
 impl Support {
     /// Asks the leader that a peer fortifies whether it still leads. Only its answer releases the peer.
-    pub(crate) fn ask_leader(&mut self, peer: &Peer) {
+    pub(crate) fn probe_leader(&mut self, peer: &Peer) {
         if let Standing::Following(following) = &peer.standing
             && self.releases.asked.insert(peer.region_id)
         {

@@ -78,7 +78,7 @@ impl RaftWorker {
             // A leader sends a commit index only once.
             let stalled_for = peer.time_of_stall(now, stall);
             if stalled_for >= LEADER_ASK_AFTER || peer.is_quarantined {
-                self.support.ask_leader(peer);
+                self.support.probe_leader(peer);
             }
             if peer.is_leader()
                 && !stalled_for.is_zero()
