@@ -41,7 +41,7 @@ impl MeantCluster {
 
     /// Asks all stores for their cluster, and refuses a mixed list.
     pub(crate) async fn compare(&self, stores: &[Connection]) -> Result<()> {
-        let call = async |at: usize| Some((at, ask_for_id(&stores[at].channel).await?));
+        let call = async |at: usize| Some((at, fetch_id(&stores[at].channel).await?));
         let mut asking: FuturesUnordered<_> = (0..stores.len()).map(call).collect();
         let (mut deadline, mut answers) = (Instant::now() + FIRST_WAIT, Vec::new());
         while let Ok(Some(answer)) = timeout_at(deadline, asking.next()).await {
@@ -79,7 +79,7 @@ pub fn check_cluster(id: u64, meant: u64) -> Result<()> {
         .hint("correct --addr, or --expect-cluster"))
 }
 
-async fn ask_for_id(store: &Channel) -> Option<u64> {
+async fn fetch_id(store: &Channel) -> Option<u64> {
     let answer = HealthClient::new(store.clone()).check(HealthCheckRequest::default()).await;
     if let Some(id) = answer.ok().and_then(|answer| id_in(answer.metadata())) {
         return Some(id);

@@ -325,7 +325,7 @@ fn warning(request: &ChangeSettings, status: &ClusterStatusResponse) -> String {
     match request.voter_count.map(u64::from) {
         Some(1) => "\nWarning: with one copy, the loss of any disk loses data.".to_owned(),
         Some(count) if count > store_count => format!(
-            "\nWarning: the cluster has {} for {count} copies. It is degraded until {} more join.",
+            "\nWarning: the cluster has {} for {count} copies. Regions have fewer copies until {} more join.",
             units::counted(store_count, "store"),
             count - store_count
         ),

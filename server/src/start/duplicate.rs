@@ -80,7 +80,7 @@ pub(super) async fn watch(state: &State) -> Failure {
 
 /// Returns this store's entry in the address book of each store of its cluster that answers at one of these addresses.
 async fn entries_of(state: &State, own: StoreIdent, addresses: BTreeSet<String>) -> Vec<StoreAddress> {
-    let answers = ask_all(state, addresses)
+    let answers = greet_all(state, addresses)
         .await
         .into_iter()
         .filter(|(_, answer)| answer.cluster_id == own.cluster_id.0);
@@ -96,7 +96,7 @@ fn known_elsewhere(entries: &[StoreAddress], other_count: usize) -> Option<Strin
 }
 
 async fn find_twin(state: &State, own: StoreIdent, places: BTreeSet<String>) -> Option<Failure> {
-    let answers = ask_all(state, places).await.into_iter();
+    let answers = greet_all(state, places).await.into_iter();
     let mut twins = answers
         .filter(|(_, answer)| (answer.cluster_id, answer.store_id) == (own.cluster_id.0, own.store_id.0));
     twins.next().map(|(other, _)| {
@@ -110,7 +110,7 @@ async fn find_twin(state: &State, own: StoreIdent, places: BTreeSet<String>) -> 
 }
 
 /// Returns the answers from these addresses. This process does not ask itself.
-async fn ask_all(state: &State, addresses: BTreeSet<String>) -> Vec<(String, Hello)> {
+async fn greet_all(state: &State, addresses: BTreeSet<String>) -> Vec<(String, Hello)> {
     let others = addresses.into_iter().filter(|address| !address.is_empty() && *address != state.address);
     let answers = others.map(|address| async move {
         let answer = timeout(ANSWER_TIMEOUT, state.greet(&address)).await;

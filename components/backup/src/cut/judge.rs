@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use types::{Index, KeyRange, LogPosition, PeerId, PinnedPeer, RegionId, StoreId};
+use types::{Index, KeyRange, LogPosition, PeerId, PeerIdentity, PinnedPeer, RegionId, StoreId};
 
 use super::{Piece, Reports};
 
@@ -47,12 +47,8 @@ pub(super) fn cover(range: &KeyRange, pinned: &Reports, confirmed: &Reports) -> 
 /// frozen region proves nothing, because its neighbour may have taken writes to its keys.
 fn is_proven(peer: &PinnedPeer, ends: &BTreeMap<(RegionId, PeerId), Index>) -> bool {
     let has_no_more =
-        |id: &&PeerId| ends.get(&(peer.region.id, **id)).is_some_and(|end| *end <= peer.applied.index);
-    let agrees = |voters: &[PeerId]| 2 * voters.iter().filter(has_no_more).count() > voters.len();
-    let configuration = peer.region.configuration();
-    !peer.is_frozen
-        && agrees(&configuration.voters)
-        && (configuration.outgoing.is_empty() || agrees(&configuration.outgoing))
+        |it: &PeerIdentity| ends.get(&(peer.region.id, it.id)).is_some_and(|end| *end <= peer.applied.index);
+    !peer.is_frozen && types::has_majority(&peer.region.peers, has_no_more)
 }
 
 /// Covers a range with states, which ascend by their first keys. Returns the first key that none has. States overlap only in a

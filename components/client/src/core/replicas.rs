@@ -80,8 +80,10 @@ impl SessionCalls {
             Some((self.replicas.choose(&call.region, self.options.read_from)?, read))
         });
         match chosen {
-            Some((peer, read)) => Attempt { peer, replica_read: Some(read), ..self.ask_leader(now, call) },
-            None => self.ask_leader(now, call),
+            Some((peer, read)) => {
+                Attempt { peer, replica_read: Some(read), ..self.attempt_at_leader(now, call) }
+            }
+            None => self.attempt_at_leader(now, call),
         }
     }
 
@@ -103,11 +105,11 @@ impl SessionCalls {
                 self.seen.note(&call.region, asked_leader_at, token);
                 None
             }
-            Err(()) => is_replica_read.then(|| self.ask_leader(now, call)),
+            Err(()) => is_replica_read.then(|| self.attempt_at_leader(now, call)),
         }
     }
 
-    fn ask_leader(&self, now: Instant, call: &Call) -> Attempt {
+    fn attempt_at_leader(&self, now: Instant, call: &Call) -> Attempt {
         let nameless_count = self.seen.nameless_count();
         Attempt { peer: call.peer, replica_read: None, began: now, nameless_count }
     }

@@ -40,12 +40,12 @@ impl Routing {
             if !lookups.push(cache, question, waiter) {
                 return Ok(());
             }
-            self.ask_next(lookups);
+            self.request_next(lookups);
         }
         answer.await.unwrap_or_else(|_| Err("the client is closed".to_owned()))
     }
 
-    fn ask_next(self: &Arc<Routing>, lookups: &mut Lookups<Waiter>) {
+    fn request_next(self: &Arc<Routing>, lookups: &mut Lookups<Waiter>) {
         while let Some((question, waiter)) = lookups.pop(Waiter::is_canceled) {
             tokio::spawn(Arc::clone(self).serve(question, waiter));
         }
@@ -56,7 +56,7 @@ impl Routing {
         let others = {
             let State { cache, lookups } = &mut *self.state.lock();
             let others = lookups.on_end(cache, result.is_err());
-            self.ask_next(lookups);
+            self.request_next(lookups);
             others
         };
         // A failed send means that the request no longer waits.

@@ -25,7 +25,7 @@ const PROBLEMS: [(&str, &str); 8] = [
     ("no-majority", "Most copies are on stores that are down: it can be neither read nor written"),
     ("no-writes", "Its leader or most of its copies take no writes"),
     ("no-leader", "No copy leads it now"),
-    ("no-reads", "The store of its leader has damaged data"),
+    ("no-reads", "The store of its leader has damaged data, or its reads hang"),
     ("damaged", "A copy is damaged, or its copies differ"),
     ("few-copies", "It has fewer copies than wanted that are up to date, on live stores without a fault"),
     ("behind", "A copy is not up to date yet"),

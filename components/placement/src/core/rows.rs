@@ -5,8 +5,8 @@
 //! | `a` address | store id:8 | with the store row |
 //! | `i` | next id:8, every id below is given out in blocks | the id lease |
 //! | `l` region id:8 | the stores on which operators want a learner, 8 bytes each | end of an operation; a split |
-//! | `m` | `SettingsRow` | the first leader ever, once |
-//! | `o` id:8 | `OperationRow` | beginning of an operation; removed at its end |
+//! | `m` | `SettingsRow` | the first leader; each change of settings, safe points or records of backups |
+//! | `o` id:8 | `OperationRow` | beginning and end of an operation; the last 256 ended ones stay |
 //! | `p` region id:8 | `PinsRow` | end of an operation; an operator; a split; a merge; expiry |
 //! | `r` id:8 | `RegionRow` | replacements of the directory |
 //! | `s` id:8 | `StoreRow` | registration, change of address, removal |

@@ -2,7 +2,7 @@
 //! voter of a smaller one, so no number changes. A store that has one peer more may give one for nothing.
 //!
 //! - Stores are balanced as soon as none has much more than another: a tenth of the average, or the error that reports allow. An
-//!   exchange leaves at most half of that between its two stores, so that only much writing, and no mere drift of estimates,
+//!   exchange aims at equal bytes on its two stores, so that only much writing, and no mere drift of estimates,
 //!   calls for another one.
 //! - The gain has to be worth the copying.
 //! - If too many sizes are unknown, only numbers are balanced. A few regions of unknown size, which have no leader, count as

@@ -109,6 +109,9 @@ impl Serving {
                     stores(&peers)
                 ),
             ),
+            Judgement::Equal if digests.len() == 1 => {
+                return (Verdict::Sound, "its only copy is readable".to_owned());
+            }
             Judgement::Equal => return (Verdict::Sound, format!("its {} copies are equal", digests.len())),
             Judgement::Outvoted(peer_id) if suspect != Some(peer_id) => {
                 scrubs.suspects.insert(region.id, peer_id);
