@@ -56,7 +56,7 @@ lint:                         ## format, clippy, documentation, and a program th
 	cargo fmt $(RELEASED) --check
 	cargo clippy --quiet $(ALL) --all-targets -- -D warnings
 	cargo clippy --quiet $(ALL) --test processes -- -D warnings
-	cargo clippy --quiet $(MIXED) --all-targets -- -D warnings
+	cargo clippy --quiet $(MIXED) --all-features --all-targets -- -D warnings
 	cargo clippy --quiet $(RELEASED) --target-dir $(TARGET)/released/client -- -D warnings
 	RUSTDOCFLAGS="-D warnings" cargo doc --quiet --no-deps $(ALL)
 
@@ -176,4 +176,4 @@ bench-alone: build            ## faults, transactions, operations and backups; w
 	$(MEASURE) alone $(ARGS)
 
 bench-raft:                   ## the Raft core beside another implementation
-	cargo bench $(MIXED)
+	cargo bench $(MIXED) --all-features
