@@ -45,7 +45,7 @@ pub(super) enum Verb {
         #[command(flatten)]
         options: Options,
     },
-    /// Write every key once, for later runs.
+    /// Write every key once, for later runs. It ignores --duration, --ops, --warmup and --dist.
     #[command(after_help = "Example: sheaf bench load --keys 10k")]
     Load(Options),
     /// Run a workload that has a name. In a given cluster, those of YCSB use the keys that `load` has written.
@@ -53,7 +53,7 @@ pub(super) enum Verb {
         after_help = "Example: sheaf bench run --workload e --keys 10k --warmup 1s --duration 3s\nExample: sheaf bench run --workload cas --spawn 3 --keys 100 --duration 10s --fault 'kill leader at 2s for 3s' --verify\nExample: sheaf bench run --workload bank --spawn 3 --keys 1k --duration 5s --verify"
     )]
     Run {
-        /// The mix of requests. With YCSB's letters, keys are zipfian unless --dist says otherwise.
+        /// The mix of requests. With YCSB's letters, keys are zipfian (for d: latest) unless --dist says otherwise.
         #[arg(long, value_enum, ignore_case = true)]
         workload: Named,
         #[command(flatten)]
@@ -211,7 +211,8 @@ pub(super) struct Options {
     /// Put load on N of the regions, evenly spaced among the others. [default: all]
     #[arg(long, value_name = "N", value_parser = units::count)]
     pub(super) active: Option<u64>,
-    /// Distribution of the keys: uniform (default), zipfian[:0.99], sequential, ascending, latest, hotspot[:0.2/0.8].
+    /// Distribution of the keys: uniform, zipfian[:0.99], sequential, ascending, latest, hotspot[:0.2/0.8].
+    /// Default: the workload's, else uniform.
     #[arg(long)]
     pub(super) dist: Option<Distribution>,
     /// Seed of all random choices.

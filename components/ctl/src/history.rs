@@ -39,7 +39,7 @@ pub struct Args {
 /// The flag for the length of a history.
 #[derive(Clone, Copy, Debug, clap::Args)]
 pub(crate) struct Since {
-    /// The last time that is shown, from 1min to 1d.
+    /// The length of time to show, up to the present: from 1min to 1d.
     #[arg(long = "since", value_name = "DURATION", default_value = "5min", value_parser = Since::parse)]
     pub(crate) span: Duration,
 }

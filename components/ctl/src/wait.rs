@@ -25,7 +25,7 @@ const STUCK_SECONDS: u64 = 30;
 /// Flags of every command that waits for its end.
 #[derive(Clone, Debug, Default, clap::Args)]
 pub struct WaitFlags {
-    /// Wait at most this long (such as 30s or 5min), then leave it running. Default: until it has ended.
+    /// Wait at most this long (such as 30s or 5min). Default: until it has ended.
     #[arg(long, value_name = "DURATION", value_parser = input::duration)]
     timeout: Option<Duration>,
     /// Return once the cluster has begun, and leave it running.

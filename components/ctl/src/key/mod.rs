@@ -66,7 +66,7 @@ pub enum Verb {
         #[command(flatten)]
         reading: Reading,
     },
-    /// Write keys with their values and expiry as JSON Lines or CSV. Each region is read at a moment of its own.
+    /// Write keys with their values and expiry as JSON Lines or CSV. Each region's raw keys are read at a moment of its own.
     #[command(after_help = "Example: sheaf key export --prefix user/ --out users.jsonl")]
     Export(export::Args),
     /// Set the keys of a file of JSON Lines or CSV. It checks every line before the first write.

@@ -61,7 +61,7 @@ pub enum Verb {
         #[command(flatten)]
         endpoints: Endpoints,
     },
-    /// Cancel an operation that runs. Its region or store keeps the copies that it has by then.
+    /// Cancel an operation that runs, except a split. Its region or store keeps the copies that it has by then.
     #[command(after_help = "Example: sheaf op cancel 42 --yes")]
     Cancel {
         #[command(flatten)]

@@ -22,7 +22,7 @@ pub struct Args {
     /// Also delete the copies of removed peers, which the store keeps for up to an hour.
     #[arg(long)]
     trash: bool,
-    /// Wait at most this long (such as 30s or 5min), then leave it running. Default: until it has ended.
+    /// Wait at most this long (such as 30s or 5min). Default: until it has ended.
     #[arg(long, value_name = "DURATION", value_parser = input::duration)]
     timeout: Option<Duration>,
     #[command(flatten)]
