@@ -36,7 +36,18 @@ pub(crate) struct DataDir {
 impl DataDir {
     /// Checks that `path` is missing, empty, or a data directory of a known format. It changes nothing.
     pub(crate) fn check(path: &Path) -> Result<()> {
-        if !path.exists() || is_unused(path).unwrap_or(false) { Ok(()) } else { read_marker(path).map(drop) }
+        let is_new = is_unused(path).ok();
+        if !path.exists() || is_new == Some(true) {
+            return Ok(());
+        }
+        if is_new == Some(false) && !DataDir::exists(path) {
+            return Err(Failure::new(
+                Code::Refused,
+                format!("{} is not empty and not a data directory of sheaf", path.display()),
+            )
+            .hint("name an empty directory with --data-dir, or one that sheaf has made"));
+        }
+        read_marker(path).map(drop)
     }
 
     /// Returns whether a store has made `path` its data directory.
@@ -52,14 +63,7 @@ impl DataDir {
         create_durably(path).map_err(|error| failed(&error))?;
         // This must happen before the lock file appears, which would make any directory look used.
         let is_new = is_unused(path).map_err(|error| failed(&error))?;
-        if !is_new && !path.join(MARKER).exists() && !has_engines(path) {
-            return Err(Failure::new(
-                Code::Refused,
-                format!("{} is not empty and not a data directory of sheaf", path.display()),
-            )
-            .hint("name an empty directory with --data-dir, or one that sheaf has made"));
-        }
-        // A directory of a newer format stays untouched, so this comes before the lock file, too.
+        // A foreign directory, or one of a newer format, stays untouched, so this comes before the lock file, too.
         DataDir::check(path)?;
         let lock = File::create(path.join(LOCK)).map_err(|error| failed(&error))?;
         match lock.try_lock() {
@@ -242,6 +246,7 @@ mod tests {
         let folder = tempfile::tempdir().expect("a folder");
         fs::write(folder.path().join("letters.txt"), "dear").expect("a file");
         assert!(failure_of(folder.path()).contains("not a data directory of sheaf"));
+        assert_eq!(DataDir::check(folder.path()).unwrap_err().to_string(), failure_of(folder.path()));
         assert!(!folder.path().join(LOCK).exists(), "nothing is left in a foreign directory");
 
         let newer = tempfile::tempdir().expect("a folder");
