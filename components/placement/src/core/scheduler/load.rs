@@ -1,7 +1,7 @@
 //! Spreads requests: busy leaders and peers leave a store that has had far more than the mean load for some seconds.
 //!
 //! - A store's *excess* is its load beyond a level a little above the mean. Every move here lowers the sum of the squared
-//!   excesses, and no other balancing raises it. So under steady load the moves end.
+//!   excesses, and only a lack of space raises it. So under steady load the moves end.
 //! - A region is split only if no whole region's move helps, and that of a part would. Parts have a least load, so the splits
 //!   end too.
 

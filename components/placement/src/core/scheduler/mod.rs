@@ -1,6 +1,6 @@
 //! Scheduling: a pure, seeded function from a view of the cluster to goals for its regions. Repair comes first, then
-//! locality, then pins, then the regions that operators scatter, then merges. The rest of the budget balances the stores: free space, load,
-//! numbers of peers, their bytes, and numbers of leaders. No kind undoes the work of one before it.
+//! locality, then pins, then the regions that operators scatter, then merges. The rest of the budget balances the stores: load, free space,
+//! numbers of peers, their bytes, and numbers of leaders. Only free space may undo the work of a kind before it.
 //!
 //! A scheduler sees no rows, terms or messages, and keeps no state. To add one, write a file here, a call in [`plan`] and a
 //! script in `testdata`.
