@@ -9,7 +9,7 @@ mod split;
 pub(crate) mod top;
 mod verify;
 
-use clap::builder::{PossibleValue, PossibleValuesParser};
+use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 
 use self::pins::Pinning;
 use crate::{
@@ -31,6 +31,10 @@ const PROBLEMS: [(&str, &str); 8] = [
     ("behind", "A copy is not up to date yet"),
     ("large", "It has more than twice the size at which regions are split"),
 ];
+
+/// A word of [`PROBLEMS`].
+#[derive(Clone)]
+struct ProblemWord(String);
 
 /// The verbs of a region.
 #[derive(clap::Subcommand)]
@@ -141,7 +145,7 @@ pub enum Verb {
 pub struct List {
     /// Only regions with one of these problems.
     #[arg(long, value_parser = input::Item(problem_parser()), value_delimiter = ',')]
-    problem: Vec<Option<String>>,
+    problem: Vec<Option<ProblemWord>>,
     /// Only regions with a copy on this store.
     #[arg(long, value_name = "ID")]
     store: Option<u64>,
@@ -291,8 +295,9 @@ pub(crate) async fn run(verb: Verb) -> Result<Code> {
     }
 }
 
-fn problem_parser() -> PossibleValuesParser {
-    PROBLEMS.map(|(word, help)| PossibleValue::new(word).help(help)).into()
+fn problem_parser() -> impl TypedValueParser<Value = ProblemWord> {
+    PossibleValuesParser::new(PROBLEMS.map(|(word, help)| PossibleValue::new(word).help(help)))
+        .map(ProblemWord)
 }
 
 #[cfg(test)]

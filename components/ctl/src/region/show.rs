@@ -73,7 +73,7 @@ pub(super) async fn list(context: &Context, args: &List) -> Result<Answer> {
     let status = context.status_across_links(VitalsRequest::default()).await?;
     let mut regions =
         lines(&context.regions_across_links(&status, range, args.store).await?, &status, args.key_format);
-    let wanted: Vec<_> = args.problem.iter().flatten().collect();
+    let wanted: Vec<_> = args.problem.iter().flatten().map(|word| &word.0).collect();
     regions.retain(|line| wanted.is_empty() || wanted.iter().any(|problem| line.problems.contains(problem)));
     let size = units::estimated(&units::size(regions.iter().map(|region| region.size_bytes).sum()));
     let head = format!("{}, {size}", units::counted(regions.len() as u64, "region"));
