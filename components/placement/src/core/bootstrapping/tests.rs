@@ -305,7 +305,7 @@ fn a_refusal_names_the_store_that_does_not_agree() {
         let (Action::Refuse(text) | Action::Postpone(text)) = action else { panic!("{action:?}") };
         text
     };
-    assert!(text(request(&first, waiting("b:1", "b:1"))).contains("the store at b:1 lets b:1 found"));
+    assert!(text(request(&first, waiting("b:1", "b:1"))).contains("the store at b:1 lets b:1 bootstrap"));
     let silent = ("b:1".to_owned(), Greeting::Silent("refused".to_owned()));
     assert!(
         text(request(&first, silent))
