@@ -131,7 +131,8 @@ impl Machines {
     /// other store opens go on working, as behind a firewall.
     pub fn set_blocked(&self, from: usize, to: usize, is_blocked: bool) -> Result<()> {
         let verb = if is_blocked { "add" } else { "delete" };
-        ip(from, &format!("rule {verb} to {} ipproto tcp dport {PORT} blackhole", host(to)))
+        // TCP goes by its number, because a bare system has no /etc/protocols.
+        ip(from, &format!("rule {verb} to {} ipproto 6 dport {PORT} blackhole", host(to)))
     }
 }
 
