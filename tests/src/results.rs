@@ -12,6 +12,9 @@ const START: &str = "<!-- A program writes this table from results/";
 const START_TAIL: &str = ".jsonl. -->\n";
 const END: &str = "<!-- The table ends. -->\n";
 
+/// The longest cell that counts as a figure, and not as a sentence.
+const FIGURE_LEN_MAX: usize = 20;
+
 /// The circumstances of a measurement.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Origin {
@@ -74,14 +77,15 @@ pub fn with_tables(page: &Path) -> Result<String> {
     Ok(text)
 }
 
-/// Formats a table. Columns whose cells begin with digits are aligned to the right.
+/// Formats a table. Columns of figures are aligned to the right.
 #[must_use]
 pub fn markdown(table: &Table) -> String {
     let line = |cells: &Vec<String>| format!("| {} |\n", cells.join(" | ")).replace("  |", " |");
     let Some((columns, rows)) = table.split_first() else { return String::new() };
-    let is_text = |at: usize| {
-        rows.iter().filter_map(|row| row.get(at)?.chars().next()).any(|first| !first.is_ascii_digit())
+    let is_figure = |cell: &String| {
+        cell.len() <= FIGURE_LEN_MAX && cell.chars().next().is_none_or(|first| first.is_ascii_digit())
     };
+    let is_text = |at: usize| !rows.iter().filter_map(|row| row.get(at)).all(is_figure);
     let rule = (0..columns.len()).map(|at| if is_text(at) { "---" } else { "---:" }.to_owned()).collect();
     [columns, &rule].into_iter().chain(rows).map(line).collect()
 }

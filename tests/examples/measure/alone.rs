@@ -28,7 +28,7 @@ const TRANSACTIONS_FLAGS: &str = "--spawn 3 --regions 32 --warmup 2s --duration 
 const TRANSACTIONS: [&str; 6] = [
     "put --concurrency 256",
     "put --txn --concurrency 256",
-    "put --txn --batch 4 --concurrency 256",
+    "run --txn --workload batch-put --batch 4 --concurrency 256",
     "put --txn --concurrency 1",
     "run --txn --workload bank --keys 10k --concurrency 64 --verify",
     "run --txn --workload bank-locking --keys 10k --concurrency 64 --verify",
@@ -76,7 +76,9 @@ async fn faults() -> Result<Table> {
         let impacts = items(&report["faults"]);
         ensure!(impacts.iter().all(|it| it["error"].is_null()), "{flags}: {}", report["faults"]);
         let most = |name| millis(1e3 * impacts.iter().map(|it| number(it, name)).fold(f64::NAN, f64::max));
-        let errors = number(&report, "/ops/put/failed") + number(&report, "/ops/put/undetermined");
+        let causes =
+            ["failed", "undetermined"].into_iter().flat_map(|it| report["ops"]["put"][it].as_object());
+        let errors = causes.flatten().fold(0.0, |sum, (_, count)| sum + number(count, ""));
         table.push(vec![
             format!("`{flags}`"),
             most("/outage_seconds"),
