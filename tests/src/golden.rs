@@ -19,6 +19,8 @@ use crate::{Cluster, Options, eventually};
 
 const STORES: [&str; 3] = ["store-1", "store-2", "store-3"];
 const BACKUPS: &str = "backups";
+const ENCRYPTED_BACKUPS: &str = "encrypted-backups";
+const BACKUP_KEY: &str = "backup.key";
 const RECORD: &str = "golden.json";
 const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -38,6 +40,8 @@ pub struct Golden {
     pub outputs: Vec<(String, Vec<String>)>,
     /// The id of the backup in [`Golden::repository`].
     pub last_backup: Option<String>,
+    /// True if [`Golden::encrypted_repository`] has a backup of the same keys.
+    pub has_encrypted_backup: bool,
     /// The keys of transactions that begin with `key-`, at some timestamps.
     pub snapshots: BTreeMap<u64, Vec<(String, String)>>,
     /// The start of each open transaction, by the name of its [`Golden::lock_keys`].
@@ -72,6 +76,18 @@ impl Golden {
     #[must_use]
     pub fn repository(cluster: &Cluster) -> String {
         cluster.folder().join(BACKUPS).display().to_string()
+    }
+
+    /// Returns the path of the encrypted backups, with the flag that names their key.
+    #[must_use]
+    pub fn encrypted_repository(cluster: &Cluster) -> String {
+        let path = cluster.folder().join(ENCRYPTED_BACKUPS);
+        format!("{} --key-file {}", path.display(), Golden::key_file(cluster))
+    }
+
+    #[must_use]
+    pub fn key_file(cluster: &Cluster) -> String {
+        cluster.folder().join(BACKUP_KEY).display().to_string()
     }
 
     /// Returns a key of transactions, in keyspace 1 if the cluster has keyspaces.
@@ -112,7 +128,8 @@ impl Golden {
             "--numeric-owner",
             "-czf",
         ]);
-        run(tar.arg(archive(name)).arg("-C").arg(cluster.folder()).args([RECORD, BACKUPS]).args(STORES))
+        tar.arg(archive(name)).arg("-C").arg(cluster.folder());
+        run(tar.args([RECORD, BACKUPS, ENCRYPTED_BACKUPS, BACKUP_KEY]).args(STORES))
     }
 
     /// Starts the binary under test on the directories of an archive, at new addresses.

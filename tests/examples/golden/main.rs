@@ -59,10 +59,16 @@ async fn use_settings(cluster: &Cluster, golden: &mut Golden) -> Result<()> {
     Ok(())
 }
 
-/// Makes the backup that the archive has beside the directories.
+/// Makes the backups that the archive has beside the directories.
 async fn back_up(cluster: &Cluster, golden: &mut Golden) -> Result<()> {
-    cluster.sheaf(&format!("backup create {}", Golden::repository(cluster)), 0).await?;
-    golden.last_backup = cluster.json("status", 0).await?["last_backup"]["id"].as_str().map(str::to_owned);
+    Cluster::run_well(&["backup", "keygen", &Golden::key_file(cluster)])?;
+    cluster.sheaf(&format!("backup create {}", Golden::encrypted_repository(cluster)), 0).await?;
+    golden.has_encrypted_backup = true;
+    let repository = Golden::repository(cluster);
+    cluster.sheaf(&format!("backup create {repository}"), 0).await?;
+    let verdict: serde_json::Value =
+        serde_json::from_str(&Verb::run(&["backup", "verify", &repository, "-o", "json"]).await?.output)?;
+    golden.last_backup = verdict["sound"][0].as_str().map(str::to_owned);
     anyhow::ensure!(golden.last_backup.is_some());
     Ok(())
 }

@@ -51,6 +51,7 @@ pub(crate) async fn write(options: Options, name: &str) -> Result<()> {
         writer.cluster.transfer_leader(2, at).await?;
     }
     writer.cluster.whole(3).await?;
+    writer.pin().await?;
     writer.write_keys(2).await?;
     let client_id = (now()? * 1_000) << 18;
     ensure!(Golden::swap(&writer.cluster, client_id).await?);
@@ -138,6 +139,18 @@ impl Writer {
         self.cluster.sheaf(&merge, 0).await?;
         self.cluster.sheaf(&merge, 0).await?;
         self.golden.expect("op list --ended", &["is to absorb"]);
+        Ok(())
+    }
+
+    /// Leaves a pin of each kind. They have no end, so they are there in any year.
+    async fn pin(&mut self) -> Result<()> {
+        self.cluster.sheaf("region split --at key-575 --pin --yes", 0).await?;
+        self.cluster.whole(3).await?;
+        let id = self.cluster.client().await?.find_region(key(575)).await?.id;
+        self.cluster.sheaf(&format!("region pin {id} --yes"), 0).await?;
+        let end = format!("until `sheaf region unpin {id}`");
+        self.golden.expect(&format!("region show {id}"), &[&end]);
+        self.golden.expect("region pins", &["split", "copies", "leader"]);
         Ok(())
     }
 

@@ -1,9 +1,14 @@
-//! A cluster with transactions: versions, locks, a rollback and a safe point. It also has an open restore and a quarantine.
+//! A cluster with transactions: versions, locks, archived deletions, a rollback and a safe point. It also has an open restore
+//! with its fence, and a quarantine.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, process::Command, time::Duration};
 
 use anyhow::{Context, Result, ensure};
 use client::{Client, CommitMode, KeyMode, Loader, Pair, TxnOptions, core::txn::Cluster as _};
+use engine::KvEngine;
+use engine_rocks::RocksKv;
+use kv::keys::TxnRow;
+use proto::admin::{FenceRequest, backup_client::BackupClient};
 use proto::pdpb::{RequestHeader, UpdateServiceGcSafePointRequest, pd_client::PdClient};
 use proto::placement::ChangeSettings;
 use tests::{Cluster, Golden, Options, eventually, flip_in_file, noise};
@@ -38,6 +43,8 @@ pub(crate) async fn write(options: Options, name: &str) -> Result<()> {
     txn.put(key("z"), noise(2, 2_000));
     txn.commit().await?;
     if client.key_mode() == KeyMode::Keyspaces {
+        cluster.sheaf("keyspace create shop --id 1 --yes", 0).await?;
+        golden.expect("keyspace list", &["shop"]);
         let loader =
             Loader::connect(&cluster.addresses(), client::Options::default(), KeyMode::Keyspaces).await?;
         let key = encode_key(Golden::RAW_KEY.as_bytes());
@@ -59,6 +66,7 @@ pub(crate) async fn write(options: Options, name: &str) -> Result<()> {
         let live = pairs.iter().filter_map(|(key, value)| Some((key.clone(), value.clone()?)));
         golden.snapshots.insert(client.timestamp().await?.0, live.collect());
     }
+    archive_deletions(&mut cluster, &client, &mut golden).await?;
     back_up(&cluster, &mut golden).await?;
     leave_restore(&cluster, &client, &key("restored")).await?;
     leave_locks(&client, &mut golden, "flushed").await?;
@@ -81,6 +89,42 @@ async fn keep_versions(cluster: &Cluster, client: &Client) -> Result<()> {
     };
     PdClient::new(cluster.channel(0).await?).update_service_gc_safe_point(request).await?;
     Ok(())
+}
+
+/// Writes and deletes so many keys that a scan has their deletions archived. One snapshot lies before the deletions.
+async fn archive_deletions(cluster: &mut Cluster, client: &Client, golden: &mut Golden) -> Result<()> {
+    let prefix = Golden::txn_key(client, "key-queue-");
+    let others = golden.snapshots.values().last().context("a snapshot")?.clone();
+    for value in [Some("queued".to_owned()), None] {
+        let options = TxnOptions { awaits_cleanup: true, ..Golden::txn_options() };
+        let (mut txn, mut live) = (client.begin_transaction(options).await?, others.clone());
+        for key in (0..100).map(|at| format!("{prefix}{at:03}")) {
+            txn.set(key.clone(), value.clone().map(Into::into));
+            live.extend(value.clone().map(|value| (key, value)));
+        }
+        txn.commit().await?;
+        golden.snapshots.insert(client.timestamp().await?.0, live);
+    }
+    let row = TxnRow::Archived.key(&encode_key(format!("{prefix}000").as_bytes()));
+    eventually("the deletions to be archived", 3 * TIMEOUT, async || {
+        let mut txn = client.begin_transaction(Golden::txn_options()).await?;
+        ensure!(txn.scan(KeyRange::with_prefix(prefix.as_bytes()), 1).await?.is_empty());
+        ensure!(has_row(cluster, &row).await?, "the first store has no such row");
+        Ok(())
+    })
+    .await
+}
+
+/// Restarts the first store, and looks into a copy of its data: only the released binary may write to the directory.
+async fn has_row(cluster: &mut Cluster, key: &[u8]) -> Result<bool> {
+    let folder = tempfile::tempdir()?;
+    let copy = folder.path().join("store");
+    cluster.stop(0).await?;
+    ensure!(Command::new("cp").arg("-r").arg(cluster.data_dir(0)).arg(&copy).status()?.success());
+    cluster.resume(0).await?;
+    let data = RocksKv::open(&copy.join("kv"), &engine_rocks::Options::default())?;
+    let row = data.snapshot().get(key)?;
+    Ok(row.is_some())
 }
 
 /// Leaves a prewritten lock, a pessimistic one and a rollback.
@@ -111,12 +155,23 @@ async fn leave_restore(cluster: &Cluster, client: &Client, prefix: &str) -> Resu
     let mut range = KeyRange::with_prefix(prefix.as_bytes());
     encode_range(&mut range);
     let open = OpenRestore { range, owner: client.timestamp().await?.0, ..OpenRestore::default() };
+    let fence = FenceRequest {
+        cluster_id: client.cluster_id().0,
+        range: Some(open.range.clone().into()),
+        least_owner: open.owner,
+    };
     let begin = ChangeSettings {
         begun_restore: Some(open.into()),
         seen_restore_revision: Some(0),
         ..ChangeSettings::default()
     };
     cluster.operate(async |mut admin| admin.change_settings(begin.clone()).await).await?;
+    let mut fenced = Vec::new();
+    for at in 0..3 {
+        let mut store = BackupClient::new(cluster.channel(at).await?);
+        fenced.extend(store.fence(fence.clone()).await?.into_inner().ranges);
+    }
+    ensure!(!fenced.is_empty(), "no region has the fence");
     let is_open =
         async || cluster.json("status", 0).await?["restore"].as_object().map(drop).context("there is none");
     eventually("an open restore", TIMEOUT, is_open).await
