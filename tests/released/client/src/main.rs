@@ -3,6 +3,7 @@
 //!
 //! Patterns end in `..` or `_`, because a struct may gain a field and an enum a variant.
 
+mod core_api;
 mod limits;
 mod operation;
 mod raft_api;
@@ -29,6 +30,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
     let (cluster_id, endpoints): (ClusterId, &[String]) = (client.cluster_id(), client.endpoints());
     println!("cluster {cluster_id} at {endpoints:?}");
 
+    let _: Client = Client::connect_without_deadlines(&addresses, options()?).await?;
     let session: Session = Client::connect_with(&addresses, options()?).await?.session(session_options());
     // An application moves both into tasks.
     tokio::spawn(write(client.clone())).await?.inspect_err(explain)?;

@@ -13,6 +13,7 @@ const _: () = {
     let _: fn(&mut RaftGroup, Instant) -> Result<Index> = RaftGroup::abort_change;
     let _: fn(&mut RaftGroup, Instant, Index) = RaftGroup::advance;
     let _: fn(&mut RaftGroup) -> bool = RaftGroup::announce_commits;
+    let _: fn(&RaftGroup, PeerId) -> Option<Instant> = RaftGroup::answered_at;
     let _: fn(&RaftGroup) -> Index = RaftGroup::applied_index;
     let _: fn(&mut RaftGroup, Instant) = RaftGroup::campaign;
     let _: fn(&mut RaftGroup, Instant) = RaftGroup::cancel_force;
@@ -26,14 +27,21 @@ const _: () = {
     let _: fn(&RaftGroup) -> usize = RaftGroup::entry_bytes;
     let _: fn(&mut RaftGroup, Instant, &[PeerId], u64) -> Result<()> = RaftGroup::force_leader;
     let _: fn(&mut RaftGroup) = RaftGroup::forget_parked_snapshots;
+    let _: fn(&RaftGroup, PeerId) -> Option<Fortification> = RaftGroup::fortification;
+    let _: fn(&mut RaftGroup, PeerId, Term) -> bool = RaftGroup::fortify;
     let _: fn(&mut RaftGroup) = RaftGroup::greet_at_birth;
     let _: fn(&RaftGroup) -> HardState = RaftGroup::hard_state;
     let _: fn(&RaftGroup) -> bool = RaftGroup::has_committed_in_term;
     let _: fn(&RaftGroup) -> bool = RaftGroup::has_ready;
+    let _: fn(&RaftGroup, Instant) -> bool = RaftGroup::hears_quorum;
     let _: fn(&RaftGroup) -> PeerId = RaftGroup::id;
     let _: fn(&RaftGroup) -> bool = RaftGroup::is_asleep;
+    let _: fn(&RaftGroup) -> bool = RaftGroup::is_at_rest;
     let _: fn(&RaftGroup) -> bool = RaftGroup::is_forcing;
+    let _: fn(&RaftGroup) -> bool = RaftGroup::is_fortified;
+    let _: fn(&RaftGroup) -> bool = RaftGroup::is_fortifying;
     let _: fn(&RaftGroup) -> bool = RaftGroup::is_persisting;
+    let _: fn(&RaftGroup) -> bool = RaftGroup::is_quiet;
     let _: fn(&RaftGroup) -> bool = RaftGroup::is_transferring;
     let _: fn(&RaftGroup) -> LogPosition = RaftGroup::last;
     let _: fn(&mut RaftGroup, Instant) = RaftGroup::lead_at_birth;
@@ -44,6 +52,7 @@ const _: () = {
     let _: fn(&mut RaftGroup, Instant, u64) = RaftGroup::on_persisted;
     let _: fn(&RaftGroup) -> Index = RaftGroup::persisted_index;
     let _: fn(&RaftGroup, Index) -> Option<LogPosition> = RaftGroup::position;
+    let _: fn(&mut RaftGroup, Instant, Instant) = RaftGroup::probe;
     let _: fn(&RaftGroup) -> Instant = RaftGroup::promised_until;
     let _: fn(&mut RaftGroup, Instant, Bytes) -> Result<(Index, Term)> = RaftGroup::propose;
     let _: fn(&mut RaftGroup, Instant, ConfigurationChange) -> Result<Index> = RaftGroup::propose_conf_change;
@@ -52,18 +61,23 @@ const _: () = {
     let _: fn(&mut RaftGroup, Instant) = RaftGroup::quorum_lost;
     let _: fn(&mut RaftGroup, Instant, u64) = RaftGroup::read_index;
     let _: fn(&mut RaftGroup, Instant, &mut dyn LogReader) -> Ready = RaftGroup::ready;
+    let _: fn(&mut RaftGroup, PeerId, Term) -> bool = RaftGroup::reassure;
     let _: fn(&RaftGroup) -> u64 = RaftGroup::rejected_count;
+    let _: fn(&mut RaftGroup, Instant, Term) = RaftGroup::release;
     let _: fn(&mut RaftGroup, bool) = RaftGroup::release_entries;
     let _: fn(&RaftGroup) -> Option<Index> = RaftGroup::replicated_index;
     let _: fn(&mut RaftGroup, Instant, PeerId, SnapshotOutcome) = RaftGroup::report_snapshot;
     let _: fn(&mut RaftGroup, Instant, PeerId) = RaftGroup::report_unreachable;
     let _: fn(&RaftGroup) -> Role = RaftGroup::role;
     let _: fn(&mut RaftGroup, Instant, std::time::Duration) = RaftGroup::set_election_timeout;
+    let _: fn(&mut RaftGroup, Instant, PeerId, Fortification) = RaftGroup::set_fortification;
     let _: fn(&mut RaftGroup, i32) = RaftGroup::set_priority;
+    let _: fn(&mut RaftGroup) = RaftGroup::shrink;
     let _: fn(&mut RaftGroup, SleepContract) -> Result<()> = RaftGroup::sleep;
     let _: fn(&RaftGroup, fn(PeerId) -> bool) -> Result<SleepContract> = RaftGroup::sleep_contract;
     let _: fn(&RaftGroup) -> Status = RaftGroup::status;
     let _: fn(&mut RaftGroup, Instant, Message) = RaftGroup::step;
+    let _: fn(&mut RaftGroup) = RaftGroup::stop_applying;
     let _: fn(&mut RaftGroup, Instant) = RaftGroup::suspect_leader;
     let _: fn(&RaftGroup) -> Term = RaftGroup::term;
     let _: fn(&mut RaftGroup, Instant) = RaftGroup::tick;
@@ -72,6 +86,7 @@ const _: () = {
     let _: fn(&RaftGroup) -> usize = RaftGroup::uncommitted_bytes;
     let _: fn(&mut RaftGroup, Instant) = RaftGroup::wake;
     let _: fn(&mut RaftGroup) = RaftGroup::withdraw_sleep;
+    let _: fn(&mut RaftGroup, Instant) = RaftGroup::withdraw_support;
 };
 
 const _: () = {
@@ -117,6 +132,7 @@ const _: () = {
     let _ =
         |it: SnapshotMeta| -> ((Index, ConfigurationChange), LogPosition) { (it.configuration, it.position) };
     let _ = |it: Ready| -> Vec<Entry> { it.committed };
+    let _ = |it: Ready| -> Option<PeerId> { it.contradicted_by };
     let _ = |it: Ready| -> Option<PeerId> { it.diverged_from };
     let _ = |it: Ready| -> Vec<Entry> { it.entries };
     let _ = |it: Ready| -> Option<HardState> { it.hard_state };
@@ -163,6 +179,10 @@ const _: fn(LogPosition, Index, Stamp, SnapshotMeta) -> [MessageBody; 11] = |pos
         MessageBody::ReadIndexResponse { id: 1_u64, index: Some(index) },
     ]
 };
+
+const _: [Fortification; 3] = [Fortification::Wanted, Fortification::Given, Fortification::Unavailable];
+const _: fn(&Changer, &[Peer], PeerId) -> Option<PeerId> =
+    |changer, goal, leader| changer.transferee(goal, leader);
 
 struct OwnLog;
 

@@ -40,5 +40,8 @@ pub async fn load(client: &Client) -> client::Result<Timestamp> {
     let _: [Write; 2] = [loader.put(Vec::<Pair>::new()), loader.delete(range())];
     let _: Reply = loader.put_versions(Vec::<Pair>::new()).await?;
     let (): () = loader.destroy(range()).await?;
+    let _: usize = loader.end_transaction(range(), loader.timestamp().await?).await?;
+    let owned: Loader = Loader::connect_as(client.endpoints(), Options::default(), key_mode, 0_u64).await?;
+    let _: types::ClusterId = owned.cluster_id();
     loader.settle(range()).await
 }
