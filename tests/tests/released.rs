@@ -9,7 +9,7 @@ use tests::{Cluster, Load, Options, Verb, eventually};
 
 const TIMEOUT: Duration = Duration::from_secs(90);
 
-const QUESTIONS: [&str; 19] = [
+const QUESTIONS: [&str; 21] = [
     "status",
     "status --local",
     "check",
@@ -20,6 +20,8 @@ const QUESTIONS: [&str; 19] = [
     "store show 1",
     "region list",
     "region top",
+    "region pins",
+    "keyspace list",
     "region show 2",
     "region find key-1",
     "op list --ended",
