@@ -106,7 +106,7 @@ impl ClusterVersion {
     pub const FIRST: ClusterVersion = ClusterVersion(1);
 
     /// The highest version that this binary knows.
-    pub const LATEST: ClusterVersion = ClusterVersion(3);
+    pub const LATEST: ClusterVersion = ClusterVersion(4);
 
     /// Reads a field that binaries of the first version leave at zero.
     #[must_use]

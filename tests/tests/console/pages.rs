@@ -46,6 +46,7 @@ async fn each_page_has_an_address_names_its_commands_and_needs_no_majority() -> 
     let backup =
         cluster.json("status", 0).await?["last_backup"]["id"].as_str().context("a backup")?.to_owned();
     let transfer = format!("region 2 is to be led by store {own}");
+    let version = format!("Cluster version {}", types::ClusterVersion::LATEST);
     // Each address with a section, and with words that both it and the commands have.
     let pages = [
         ("first", "#/".to_owned(), "#map", "1 region"),
@@ -56,7 +57,7 @@ async fn each_page_has_an_address_names_its_commands_and_needs_no_majority() -> 
         ("operations", "#/operations".to_owned(), "#operations", &transfer),
         ("pins", "#/pins".to_owned(), "#pins", "leader"),
         ("backups", "#/maintenance".to_owned(), "#backups", &backup),
-        ("upgrade", "#/maintenance".to_owned(), "#upgrade", "Cluster version 3"),
+        ("upgrade", "#/maintenance".to_owned(), "#upgrade", &version),
     ];
     let mut browser = Browser::open(&format!("http://{}/{}", cluster.addresses()[0], pages[1].1)).await?;
     browser.shows("h2", &format!("Store {own}")).await?;
