@@ -27,6 +27,11 @@ async fn the_raw_keys_of_format_2_open_whole_and_their_backup_is_restored() -> R
     open_and_use("format-2-raw").await
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_raw_keys_of_format_3_open_whole_and_their_backups_are_restored() -> Result<()> {
+    open_and_use("format-3-raw").await
+}
+
 #[test]
 fn each_format_that_a_later_one_follows_has_an_archive_for_each_form_of_keys() {
     for format in (2..ClusterVersion::LATEST.0).map(ClusterVersion) {
@@ -36,10 +41,17 @@ fn each_format_that_a_later_one_follows_has_an_archive_for_each_form_of_keys() {
     }
 }
 
-/// Returns a new cluster with the keys of a golden cluster's backup.
-pub(super) async fn restored(cluster: &Cluster, keys: KeyMode) -> Result<Cluster> {
+/// Returns the repositories of a golden cluster, as arguments of a command.
+pub(super) fn repositories(cluster: &Cluster, golden: &Golden) -> Vec<String> {
+    let plain = golden.last_backup.is_some().then(|| Golden::repository(cluster));
+    let encrypted = golden.has_encrypted_backup.then(|| Golden::encrypted_repository(cluster));
+    plain.into_iter().chain(encrypted).collect()
+}
+
+/// Returns a new cluster with the keys of a repository's backup.
+pub(super) async fn restored(repository: &str, keys: KeyMode) -> Result<Cluster> {
     let copy = Cluster::start(Options { stores: 1, keys, ..Options::default() }).await?;
-    copy.sheaf(&format!("backup restore {} --yes", Golden::repository(cluster)), 0).await?;
+    copy.sheaf(&format!("backup restore {repository} --yes"), 0).await?;
     Ok(copy)
 }
 
@@ -53,8 +65,8 @@ async fn open_and_use(name: &str) -> Result<()> {
         ensure!(Golden::swap(&cluster, client_id).await?, "a repeated swap gets its first answer");
     }
 
-    if golden.last_backup.is_some() {
-        compare_keys(&restored(&cluster, KeyMode::Raw).await?, &golden).await?;
+    for repository in repositories(&cluster, &golden) {
+        compare_keys(&restored(&repository, KeyMode::Raw).await?, &golden).await?;
     }
 
     let load = Load::over(cluster.client().await?, 4, (0..8).map(|at| format!("load-{at}")).collect());

@@ -8,7 +8,7 @@ use types::txn::{Commit, Mutation, Prewrite, TxnCommand, TxnOutcome};
 
 use super::{
     TIMEOUT, finalize_with_kills,
-    golden::{compare_outputs, restored},
+    golden::{compare_outputs, repositories, restored},
 };
 use crate::transactions::step;
 
@@ -20,6 +20,16 @@ async fn the_transactions_of_format_2_open_whole_and_their_backup_is_restored() 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_keyspaces_of_format_2_open_whole_and_their_backup_is_restored() -> Result<()> {
     open_and_use("format-2-keyspaces").await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_transactions_of_format_3_open_whole_and_their_backups_are_restored() -> Result<()> {
+    open_and_use("format-3-txn").await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_keyspaces_of_format_3_open_whole_and_their_backups_are_restored() -> Result<()> {
+    open_and_use("format-3-keyspaces").await
 }
 
 async fn open_and_use(name: &str) -> Result<()> {
@@ -47,7 +57,10 @@ async fn open_and_use(name: &str) -> Result<()> {
     }
     compare_versions(&cluster, &golden).await?;
     let newest = golden.snapshots.values().last().context("a snapshot")?;
-    compare(&restored(&cluster, client.key_mode()).await?, None, newest).await
+    for repository in repositories(&cluster, &golden) {
+        compare(&restored(&repository, client.key_mode()).await?, None, newest).await?;
+    }
+    Ok(())
 }
 
 async fn compare_versions(cluster: &Cluster, golden: &Golden) -> Result<()> {
