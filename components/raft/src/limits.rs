@@ -71,3 +71,6 @@ pub(crate) const FORCE_TIMEOUTS: u32 = 10;
 /// The longest random delay before a peer that suspects its leader begins a pre-vote, so that peers that suspect it at
 /// the same moment do not all campaign at once.
 pub(crate) const SUSPICION_DELAY_MAX: Duration = Duration::from_millis(50);
+
+/// Failed campaigns in a row from which the next one may be postponed. They take longer than a promise lasts.
+pub(crate) const FAILED_ROUNDS_BEFORE_POSTPONING: u32 = 5;

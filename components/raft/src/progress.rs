@@ -62,12 +62,15 @@ pub(crate) struct Progress {
     pub(crate) wants_nudge: bool,
     /// True if a probe at `next_index` has had entries. Its repetitions have none, because it may still be on a narrow link.
     pub(crate) has_probed: bool,
+    /// True while the peer's store accepts no entries. The peer gets only empty probes.
+    pub(crate) is_held: bool,
     /// The time of the last message that asks for an answer.
     sent_at: Instant,
     /// The time of the last heartbeat.
     heartbeat_at: Instant,
-    /// The heartbeats since the peer has last rested, acknowledged a new entry, or changed its state.
-    heartbeat_count: u8,
+    /// The heartbeats since the peer has last rested, acknowledged a new entry, or got a new chance to. A change of state alone
+    /// is no progress: a peer that drops entries still accepts empty probes.
+    pub(crate) heartbeat_count: u8,
     /// The start of the peer's silence: its last answer, or the first message after a rest. [`Instant::MAX`] during a rest.
     pub(crate) heard_at: Instant,
     /// The time of the peer's last answer, or of the end of a sleep by agreement.
@@ -130,6 +133,7 @@ impl Progress {
             wants_heartbeat: false,
             wants_nudge: false,
             has_probed: false,
+            is_held: false,
             sent_at: now,
             heartbeat_at: now,
             heartbeat_count: 0,
@@ -209,6 +213,7 @@ impl Progress {
     ///
     /// A quiet leader needs no answers for its lease. It sends a heartbeat only to find out whether a message was lost. While a
     /// quorum rests, the pauses double: the heartbeats of many groups would fill the narrow link that their appends wait for.
+    /// A peer that [waits](Progress::is_waiting) gets none once it has answered, because the caller reports the end of the wait.
     pub(crate) fn heartbeat_due(&self, behaviour: &Behaviour, is_quiet: bool, quorum_rests: bool) -> Instant {
         let interval = behaviour.heartbeat_interval;
         let due = match self.fortification {
@@ -221,11 +226,27 @@ impl Progress {
                 (self.sent_at + interval).min(self.heard_at.max(self.heartbeat_at) + interval)
             }
         };
-        if !(is_quiet && quorum_rests && self.fortification == Fortification::Given) {
+        if !(is_quiet && quorum_rests) {
             return due;
+        }
+        if self.is_waiting() && self.heartbeat_count > 0 && self.echo.sent_at >= self.heartbeat_at {
+            return Instant::MAX;
         }
         let pause = interval.saturating_mul(2_u32.saturating_pow(self.heartbeat_count.into()));
         due.max(self.heartbeat_at + pause.min(LAGGING_PAUSE_MAX))
+    }
+
+    /// Returns whether the peer's store is reachable, and the peer needs a snapshot or the end of a hold to catch up.
+    pub(crate) fn is_waiting(&self) -> bool {
+        self.fortification != Fortification::Unavailable
+            && (self.is_in_snapshot() || (self.is_held && self.state == ProgressState::Replicate))
+    }
+
+    /// Restarts the silence of a peer whose wait ends. A quiet leader has asked it nothing in the meantime.
+    pub(crate) fn end_wait(&mut self, now: Instant, is_quiet: bool) {
+        if is_quiet && self.is_waiting() {
+            self.heard_at = self.heard_at.max(now);
+        }
     }
 
     /// Returns the time at which a resting peer gets a commit index that no append has carried. It lies within one interval,
@@ -248,6 +269,15 @@ impl Progress {
     pub(crate) fn owes_nothing(&self, last_index: Index) -> bool {
         let has_log = self.state == ProgressState::Replicate && self.match_index == last_index;
         has_log && self.echo.sent_at >= self.sent_at && !self.wants_heartbeat && !self.wants_nudge
+    }
+
+    /// Returns whether the peer accepts no entries, knows the commit of those that it has, and has answered the last message.
+    pub(crate) fn is_idle_in_hold(&self, commit: Index) -> bool {
+        self.is_held
+            && self.state == ProgressState::Replicate
+            && self.commit_sent >= commit.min(self.match_index)
+            && self.echo.sent_at >= self.sent_at
+            && !self.wants_heartbeat
     }
 
     /// Returns whether the leader expects no answer, so that the peer's silence means nothing.
@@ -418,6 +448,7 @@ impl Progress {
         self.become_probe(self.match_index.max(index).next());
         self.state = ProgressState::Probe { is_paused: true };
         self.installing_until = installing_until;
+        self.heartbeat_count = 0;
     }
 
     /// Records that sending the snapshot failed. The leader asks for another one when the peer answers again.
@@ -464,6 +495,5 @@ impl Progress {
         self.inflight_bytes = 0;
         self.wants_nudge = false;
         self.has_probed = false;
-        self.heartbeat_count = 0;
     }
 }

@@ -122,9 +122,12 @@ impl RaftGroup {
         term: Term,
         candidate_last: (Term, Index),
     ) {
-        let is_granted = term > self.hard_state.term
-            && !self.knows_live_leader(now)
-            && self.would_elect(from, term, candidate_last);
+        let would_elect = self.would_elect(from, term, candidate_last);
+        if !would_elect {
+            // The sender has lost its leader too, and only this peer may be able to win.
+            self.resume_campaigns(now);
+        }
+        let is_granted = term > self.hard_state.term && !self.knows_live_leader(now) && would_elect;
         if is_granted {
             // This peer is about to elect the sender, so it should not campaign against it in the meantime.
             let wait = self.options.behaviour.election_timeout / 8;
@@ -296,6 +299,9 @@ impl RaftGroup {
             (VoteResult::Won, false) => self.become_leader(now),
             (VoteResult::Lost, true | false) => {
                 self.become_follower(now, self.hard_state.term, None);
+                if is_pre_vote {
+                    self.note_refusal();
+                }
                 self.election.rearm_retry(&self.options, now);
             }
             (VoteResult::Open, true | false) => {}
@@ -336,8 +342,8 @@ impl RaftGroup {
     fn would_elect(&self, from: PeerId, term: Term, candidate_last: (Term, Index)) -> bool {
         let last = self.log.last();
         // Two pre-candidates with equal logs would elect each other and split the vote, so the one with the lower id
-        // gives way.
-        let is_rival = matches!(self.role, RoleState::PreCandidate(_))
+        // gives way. It does so once: a rival that its pre-vote has not helped may never reach a quorum.
+        let is_rival = matches!(&self.role, RoleState::PreCandidate(ballot) if ballot.answer(from) != Some(true))
             && candidate_last == (last.term, last.index)
             && self.configurations.in_force().is_voter(self.options.id)
             && from < self.options.id;

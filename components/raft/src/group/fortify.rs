@@ -60,8 +60,7 @@ impl RaftGroup {
     /// Returns this leader's knowledge of a peer, or `None` if it does not lead that peer.
     #[must_use]
     pub fn fortification(&self, peer: PeerId) -> Option<Fortification> {
-        let RoleState::Leader(leader) = &self.role else { return None };
-        leader.progress.iter().find(|progress| progress.id == peer).map(|progress| progress.fortification)
+        self.progress_of(peer).map(|progress| progress.fortification)
     }
 
     /// Records whether a peer fortifies this leader in the present term.
@@ -71,6 +70,9 @@ impl RaftGroup {
             && let Some(progress) = leader.find(peer)
         {
             let before = std::mem::replace(&mut progress.fortification, fortification);
+            if before != fortification {
+                progress.heartbeat_count = 0;
+            }
             // A peer that was asked nothing has not been silent.
             if before == Fortification::Unavailable
                 && fortification != before
@@ -113,8 +115,7 @@ impl RaftGroup {
     /// Returns the time of a peer's last answer to this leader. Only a leader that probes has recent ones.
     #[must_use]
     pub fn answered_at(&self, peer: PeerId) -> Option<Instant> {
-        let RoleState::Leader(leader) = &self.role else { return None };
-        leader.progress.iter().find(|progress| progress.id == peer).map(|progress| progress.answered_at)
+        self.progress_of(peer).map(|progress| progress.answered_at)
     }
 
     /// Sends a heartbeat to a peer that asks whether this one still leads it. Returns false if it does not.
@@ -147,7 +148,9 @@ impl RaftGroup {
         let may_rest = leader.is_quiet && leader.reads.count() == 0;
         for progress in &mut leader.progress {
             let is_given = progress.fortification == Fortification::Given;
-            progress.set_resting(now, may_rest && is_given && progress.owes_nothing(last_index));
+            let is_idle =
+                progress.owes_nothing(last_index) || progress.is_idle_in_hold(self.hard_state.commit);
+            progress.set_resting(now, may_rest && is_given && is_idle);
         }
     }
 

@@ -11,6 +11,7 @@
 //! A leader makes its messages about the log in [`RaftGroup::ready`], not at each input, so that one message serves all
 //! inputs since the last Ready.
 
+mod backoff;
 mod birth;
 mod conclude;
 mod election;
@@ -38,7 +39,7 @@ use types::{
 
 use crate::{
     Error, OwnOptions, PeerStatus, Result, Role, SnapshotOutcome, Status, configurations::Configurations,
-    log::Log,
+    log::Log, progress::Progress,
 };
 
 use state::{ElectionClock, Forced, Outbox, Persistence, Retry, RoleState};
@@ -223,11 +224,12 @@ impl RaftGroup {
     /// for.
     pub fn report_snapshot(&mut self, now: Instant, peer: PeerId, outcome: SnapshotOutcome) {
         let installing_until = now + self.options.behaviour.election_timeout;
-        let last_index = self.log.last().index;
+        let (last_index, is_quiet) = (self.log.last().index, self.is_quiet());
         if let RoleState::Leader(leader) = &mut self.role
             && let Some(progress) = leader.find(peer)
             && progress.is_in_snapshot()
         {
+            progress.end_wait(now, is_quiet);
             match outcome {
                 SnapshotOutcome::Sent(index) => {
                     progress.on_snapshot_sent(index.min(last_index), installing_until);
@@ -241,6 +243,17 @@ impl RaftGroup {
     #[must_use]
     pub fn position(&self, index: Index) -> Option<LogPosition> {
         self.log.position(index)
+    }
+
+    /// Returns the index up to which a peer is known to have the log. Only a leader knows it.
+    #[must_use]
+    pub fn match_index(&self, peer: PeerId) -> Option<Index> {
+        self.progress_of(peer).map(|progress| progress.match_index)
+    }
+
+    fn progress_of(&self, peer: PeerId) -> Option<&Progress> {
+        let RoleState::Leader(leader) = &self.role else { return None };
+        leader.progress.iter().find(|progress| progress.id == peer)
     }
 
     /// Returns the index up to which every peer is known to have the log. Only a leader knows it.

@@ -181,7 +181,8 @@ fn wants_append(options: &OwnOptions, log: &Log, progress: &Progress) -> bool {
     match progress.state {
         ProgressState::Probe { .. } => may_append,
         ProgressState::Replicate => {
-            progress.wants_nudge || (may_append && progress.next_index <= log.last().index)
+            !progress.is_held
+                && (progress.wants_nudge || (may_append && progress.next_index <= log.last().index))
         }
         ProgressState::Snapshot => false,
     }
@@ -235,7 +236,7 @@ impl Sender<'_> {
                 self.options.behaviour.append_bytes_max,
                 self.options.behaviour.inflight_bytes_max,
             );
-            let entries = match bytes_max {
+            let entries = match bytes_max.filter(|_| !progress.is_held) {
                 Some(bytes_max) if progress.next_index <= self.log.last().index && !progress.has_probed => {
                     let (first, last) = (progress.next_index, self.log.last().index);
                     self.log.read_entries(first, last, bytes_max, self.reader)?

@@ -5,7 +5,7 @@ use std::{collections::VecDeque, num::NonZeroU64, time::Duration};
 use types::{Configuration, HardState, Index, Instant, PeerId, Random, Term};
 
 use crate::{
-    Echo, Message, OwnOptions, PROMISE, ReadState, Role, SleepContract, SnapshotMeta,
+    Echo, Fortification, Message, OwnOptions, PROMISE, ReadState, Role, SleepContract, SnapshotMeta,
     limits::SUSPICION_DELAY_MAX, progress::Progress, quorum,
 };
 
@@ -28,8 +28,20 @@ pub(super) struct Follower {
     /// True if there is evidence that the leader's store is down.
     pub(super) is_suspicious: bool,
     pub(super) is_fortifying: bool,
+    pub(super) campaign: Campaign,
     /// Read-index requests that were forwarded to the leader. Allocated only if there are any.
     pub(super) reads: Option<Box<ForwardedReads>>,
+}
+
+/// The state of a follower's campaigns, once several have failed.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub(super) enum Campaign {
+    #[default]
+    Open,
+    /// A majority has refused the last pre-vote.
+    Refused,
+    /// The caller has chosen the time of the next one.
+    Postponed,
 }
 
 /// Forwarded read-index requests, oldest first.
@@ -355,7 +367,7 @@ impl Ballot {
         self.answers.sort_unstable();
     }
 
-    fn answer(&self, peer: PeerId) -> Option<bool> {
+    pub(super) fn answer(&self, peer: PeerId) -> Option<bool> {
         self.answers.iter().find(|(voter, _)| *voter == peer).map(|(_, is_granted)| *is_granted)
     }
 }
@@ -398,6 +410,12 @@ impl Leader {
         }
         let found = self.progress.binary_search_by_key(&peer, |progress| progress.id);
         found.map_or_else(|_| T::default(), |at| value(&self.progress[at]))
+    }
+
+    /// Returns whether a quorum that is due to answer at `deadline` rests. A sole voter is a quorum by itself, and has to keep
+    /// sending heartbeats if its caller does not use fortification.
+    pub(super) fn has_resting_quorum(&self, deadline: Instant) -> bool {
+        deadline == Instant::MAX && self.progress.iter().any(|it| it.fortification == Fortification::Given)
     }
 
     /// Returns the echo for a message that is made now.

@@ -54,7 +54,7 @@ impl RaftGroup {
         self.yield_if_disk_hangs(now);
         let (behaviour, commit) = (&self.options.behaviour, self.hard_state.commit);
         let RoleState::Leader(leader) = &self.role else { return };
-        let quorum_rests = self.quorum_deadline(leader) == Instant::MAX;
+        let quorum_rests = leader.has_resting_quorum(self.quorum_deadline(leader));
         let RoleState::Leader(leader) = &mut self.role else { return };
         for progress in &mut leader.progress {
             progress.wants_heartbeat |=
@@ -69,9 +69,9 @@ impl RaftGroup {
         let (behaviour, commit) = (&self.options.behaviour, self.hard_state.commit);
         let idle = leader.progress.iter().filter(|progress| !progress.wants_heartbeat);
         let quorum = self.quorum_deadline(leader);
+        let quorum_rests = leader.has_resting_quorum(quorum);
         let due = idle.map(|it| {
-            it.heartbeat_due(behaviour, leader.is_quiet, quorum == Instant::MAX)
-                .min(it.commit_due(behaviour, commit))
+            it.heartbeat_due(behaviour, leader.is_quiet, quorum_rests).min(it.commit_due(behaviour, commit))
         });
         let heartbeat = due.min().unwrap_or(Instant::MAX);
         let transfer = leader.transfer.map_or(Instant::MAX, |transfer| transfer.deadline);
