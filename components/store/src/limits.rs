@@ -133,6 +133,12 @@ pub(crate) const SNAPSHOT_BURST: Duration = Duration::from_millis(50);
 /// A transfer without progress for this long is cancelled.
 pub(crate) const SNAPSHOT_STALL_MAX: Duration = Duration::from_secs(10);
 
+/// The pause in the snapshots to a store that has had no capacity for one. It doubles with each refusal in a row …
+pub(crate) const SNAPSHOT_PAUSE_MIN: Duration = Duration::from_millis(10);
+
+/// … up to this, which is little beside the transfers that keep a store busy for so long.
+pub(crate) const SNAPSHOT_PAUSE_MAX: Duration = Duration::from_secs(1);
+
 /// Snapshots sent, and snapshots received, at one time.
 pub(crate) const SNAPSHOTS_MAX: usize = 2;
 
@@ -246,23 +252,37 @@ pub(crate) const FORTIFY_INTERVAL: Duration = Duration::from_millis(10);
 pub(crate) const UNSUPPORTED_MESSAGES_MAX: usize = 50;
 pub(crate) const THROTTLE_INTERVAL: Duration = Duration::from_millis(100);
 
-/// The limit on the same messages that each lapse of support halves three times, and nine times in all. One lapse hardly slows a
-/// large store. After three, the elections of all regions fit into 2 Mbit/s.
+/// The range of the limit on the same messages after a lapse of support. At the lower end the elections of all regions fit into
+/// 2 Mbit/s. The upper end means no limit.
+pub(crate) const THROTTLE_MESSAGES_MIN: usize = 16;
 pub(crate) const THROTTLE_MESSAGES_MAX: usize = 8_192;
-pub(crate) const THROTTLE_HALVINGS: [u32; 2] = [3, 9];
 
-/// The time after which that limit doubles: longer than a flapping store waits for its support.
-pub(crate) const THROTTLE_DOUBLES_AFTER: Duration = Duration::from_secs(10);
+/// The factor by which a lapse lowers that limit. One lapse hardly slows a large store.
+pub(crate) const THROTTLE_LAPSE_FACTOR: usize = 8;
+
+/// The limit grows by this part in each interval, so it doubles in 0.6 s. If it grew faster, a narrow link would lose its support
+/// before a round trip has shown the congestion.
+pub(crate) const THROTTLE_GROWTH_PART: usize = 8;
+
+/// The extra time of a round trip from which a link is congested: a quarter of the silence that ends the support.
+pub(crate) const CONGESTION_DELAY_MIN: Duration = Duration::from_millis(150);
+
+/// The lagging followers behind a stuck link that a raft worker retries in each interval. Their entries test the link.
+pub(crate) const STUCK_RETRIES_MAX: usize = 5;
+
+/// The campaigns of a peer that ask no voter behind a stuck link. They take half a second or more, in which a peer with working
+/// links wins.
+pub(crate) const CAMPAIGNS_WITHOUT_STUCK_LINKS: u32 = 3;
+
+/// The time between two postponed campaigns of a raft worker. They only cover causes whose end no event reports.
+pub(crate) const POSTPONED_CAMPAIGN_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The time for which a region goes first after it had to refuse a request. A client asks each of its peers within this time.
+pub(crate) const CLIENT_WAITS_FOR: Duration = Duration::from_secs(2);
 
 /// The time without an acknowledgement after which a leader steps down, in election timeouts. By then a store whose disk hangs
 /// has said so, and the leader stays.
 pub(crate) const STALL_TIMEOUTS: u32 = 5;
-
-/// The bytes of a store's waiting entries that add an election timeout to that. A link of 1 Mbit/s carries them in this time.
-pub(crate) const STALL_BYTES_PER_TIMEOUT: u64 = 64 << 10;
-
-/// The most bytes that count for it: a full frame to each of two followers.
-pub(crate) const STALL_BYTES_MAX: u64 = 8 << 20;
 
 /// Regions in one message about sleepers or releases.
 pub(crate) const SLEEP_ITEMS_MAX: usize = 4_096;

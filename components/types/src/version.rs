@@ -65,6 +65,8 @@ pub enum Feature {
     WorkingRoom,
     /// Raft messages that name a long range only after their receiver has asked for it.
     RangeRequests,
+    /// The flag in store heartbeats with which a store that is out of disk space refuses entries.
+    EntryRefusals,
 }
 
 impl Feature {
@@ -97,6 +99,7 @@ impl Feature {
             | Feature::WorkingRoom
             | Feature::RangeRequests
             | Feature::Probes => ClusterVersion(3),
+            Feature::EntryRefusals => ClusterVersion(4),
         }
     }
 }

@@ -213,9 +213,6 @@ impl Store {
                 StoreMessage::Placement(message) => self.inner.placement.receive(from, message),
             }
         }
-        if envelopes.iter().any(|it| matches!(it.message.body, MessageBody::AppendAccepted { .. })) {
-            self.inner.health.acknowledged_at.lock().insert(from, now);
-        }
         for (at, group) in Router::by_worker(router.raft.len(), envelopes, |envelope| envelope.region_id) {
             if !group.is_empty() {
                 router.raft[at].send_or_run(group.len(), RaftMail::Messages(group));

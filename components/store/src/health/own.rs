@@ -39,7 +39,7 @@ pub(crate) struct OwnHealth {
     /// True if a peer has heard of its removal from too few stores, and placement has not taken note of it.
     has_unconfirmed_removal: AtomicBool,
     pub(crate) support: ReceivedSupport,
-    /// The last time at which each store has acknowledged an append of any region.
+    /// The last time at which each store has acknowledged new entries of any region, or had some on their way.
     pub(crate) acknowledged_at: Mutex<BTreeMap<StoreId, Instant>>,
     pub(crate) syncs: Mutex<Waits>,
     pub(crate) snapshot_lanes: Mutex<BTreeMap<StoreId, SnapshotLanes>>,

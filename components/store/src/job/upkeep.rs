@@ -181,6 +181,7 @@ impl Upkeep {
         if self.space != before {
             let space = self.space;
             self.parts.router.broadcast_raft(|| RaftMail::Space(space));
+            self.parts.router.liveness.send(LivenessMail::Space(space));
         }
         let is_full = self.space.is_full();
         let working_bytes = (needed - reserve).saturating_add(compaction + margin(is_full, reserve));
@@ -190,7 +191,6 @@ impl Upkeep {
             let news =
                 if is_full { "is full: make room on it, or drain the store" } else { "has room again" };
             tracing::warn!(free_bytes = free, reserve_bytes = reserve, "the disk {news}");
-            self.parts.router.liveness.send(LivenessMail::DiskFull(is_full));
             self.parts.router.snapshot.send(SnapshotMail::DiskFull(is_full));
         }
         if free < needed.saturating_add(compaction + SPACE_AMPLE_BYTES) {

@@ -5,6 +5,7 @@ use types::{Feature, Instant, Reason, Unfitness};
 
 use super::{Liveness, pause::Failures, speed::Speed, threads::Threads};
 use crate::{
+    disk::space::Space,
     health::{fitness::LeaderPreference, waits::Waits},
     limits::{LEADS_AGAIN_AFTER, SLOW_ROUND_TRIP_MICROS_MIN, SLOW_SYNC_MICROS_MIN},
     mail::RaftMail,
@@ -29,14 +30,14 @@ pub(super) struct Fitness {
     pub(super) disk: Speed,
     pub(super) links: Speed,
     round_trips: Waits,
-    failures: Failures,
+    pub(super) failures: Failures,
     /// The outages of this store that most others have counted.
     outage_count: u16,
     /// True if the present failure does not count: most other stores have shared it, or the store has not led since its last one.
     is_failure_excused: bool,
     pub(super) hands_over_when_slow: bool,
     pub(super) preference: LeaderPreference,
-    pub(super) is_disk_full: bool,
+    pub(super) space: Space,
     pub(super) is_stopping: bool,
     pub(super) is_resigned: bool,
     /// The reasons for which this store should lead nothing now, as its heartbeats report them.
@@ -56,7 +57,7 @@ impl Fitness {
             is_failure_excused: false,
             hands_over_when_slow: true,
             preference: LeaderPreference::default(),
-            is_disk_full: false,
+            space: Space::Ample,
             is_stopping: false,
             is_resigned: false,
             unfitness: Unfitness::default(),
@@ -142,7 +143,7 @@ impl Liveness {
             .and(Reason::Resigned, it.is_resigned)
             .and(Reason::Damaged, self.parts.damage.is_found())
             .and(Reason::ClockOff, self.clock.is_off())
-            .and(Reason::DiskFull, it.is_disk_full)
+            .and(Reason::DiskFull, it.space.is_full())
             .and(Reason::Slow, it.disk.is_slow && it.hands_over_when_slow)
             .and(Reason::ApplyStuck, it.stuck.has(Reason::ApplyStuck))
             .and(Reason::LogStuck, it.stuck.has(Reason::LogStuck))

@@ -7,10 +7,13 @@ use types::{Incarnation, Instant, StoreId};
 
 use super::progress::Progress;
 use crate::{
-    health::own::{LaneDelay, SnapshotLanes},
+    health::{
+        other::LinkHealth,
+        own::{LaneDelay, SnapshotLanes},
+    },
     limits::{
-        BACKLOG_MIN, LANE_STUCK_AFTER, LANE_STUCK_FOR, PROBE_INTERVAL, PROBE_INTERVAL_AT_REST,
-        ROUND_TRIP_WINDOW,
+        BACKLOG_MIN, CONGESTION_DELAY_MIN, LANE_STUCK_AFTER, LANE_STUCK_FOR, PROBE_INTERVAL,
+        PROBE_INTERVAL_AT_REST, ROUND_TRIP_WINDOW,
     },
     message::{Lane, LinkReport, Probe},
 };
@@ -31,6 +34,8 @@ pub(super) struct Link {
     /// The shortest round trips of the last window and of the present one.
     round_trips: [Option<Duration>; 2],
     window_from: Instant,
+    /// True if the last round trip took much longer than the shortest.
+    is_congested: bool,
 }
 
 #[derive(Debug, Default)]
@@ -114,7 +119,7 @@ impl Link {
 
     /// Forgets all waits. While heartbeats do not pass, they tell nothing about a lane.
     pub(super) fn reset(&mut self) {
-        (self.lanes, self.round_trips) = Default::default();
+        (self.lanes, self.round_trips, self.is_congested) = Default::default();
         self.reported = LinkReport { outage_count: self.reported.outage_count, ..LinkReport::default() };
     }
 
@@ -122,6 +127,17 @@ impl Link {
     pub(super) fn is_stuck(&self) -> bool {
         let [appends, _] = &self.lanes;
         appends.stuck_at.is_some() || self.reported.are_appends_stuck
+    }
+
+    pub(super) fn health(&self, now: Instant) -> LinkHealth {
+        let [appends, snapshots] = &self.lanes;
+        LinkHealth {
+            is_stuck: self.is_stuck(),
+            has_backlog: appends.backlog(now) >= BACKLOG_MIN,
+            are_snapshots_stuck: snapshots.stuck_at.is_some(),
+            is_congested: self.is_congested,
+            refuses_entries: self.reported.refuses_entries,
+        }
     }
 
     /// Returns the time since the last progress of the lanes for appends and for snapshots.
@@ -156,6 +172,7 @@ impl Link {
             (self.round_trips, self.window_from) = ([self.round_trips[1], None], now);
         }
         self.round_trips[1] = Some(self.round_trips[1].map_or(time, |known| known.min(time)));
+        self.is_congested = self.round_trip().is_some_and(|shortest| time > shortest + CONGESTION_DELAY_MIN);
     }
 
     pub(super) fn round_trip(&self) -> Option<Duration> {

@@ -25,7 +25,7 @@ use types::{Feature, Instant, StoreId};
 use self::{clock::WallClock, fitness::Fitness, pair::OtherStore, pulse::Pulse};
 use crate::{
     config::Config,
-    disk::version::ActiveVersion,
+    disk::{space::Space, version::ActiveVersion},
     health::{
         damage::Damage,
         lease_clock::LeaseClock,
@@ -103,7 +103,8 @@ impl Liveness {
                 self.stores.entry(from).and_modify(|store| store.link.on_probe(probe));
             }
             LivenessMail::Pulse { at, number, is_at_rest } => self.pulses[at].on_answer(number, is_at_rest),
-            LivenessMail::DiskFull(is_full) => self.fitness.is_disk_full = is_full,
+            LivenessMail::Space(space) => self.fitness.space = space,
+            LivenessMail::SteppedDown => self.fitness.failures.begin_pause(now),
             LivenessMail::Stopping => self.fitness.is_stopping = true,
             LivenessMail::Resigned(is_resigned) => self.fitness.is_resigned = is_resigned,
             LivenessMail::HandsOverWhenSlow(does) => self.fitness.hands_over_when_slow = does,
@@ -199,6 +200,8 @@ impl Liveness {
         let mut outbox = Outbox::default();
         let (is_wedged, is_at_rest) = (self.is_wedged(now), self.is_at_rest());
         let has_probes = self.parts.version.get().has(Feature::Probes);
+        let refuses_entries =
+            self.fitness.space == Space::Out && self.parts.version.get().has(Feature::EntryRefusals);
         let (witnesses, support_request) =
             (self.parts.witnesses.if_active(self.parts.version.get()), self.request_support(now));
         if let Some(local_rows) = witnesses.map(|it| it.take_unsaved(now)).filter(|rows| !rows.is_empty()) {
@@ -210,6 +213,7 @@ impl Liveness {
             let link = LinkReport {
                 round_trip_micros: self.fitness.links.mean_micros,
                 outage_count: store.outages.count(now),
+                refuses_entries,
                 ..store.link.report(now, heartbeat.heard_incarnation)
             };
             outbox.push(

@@ -210,6 +210,7 @@ impl OtherStore {
             unfitness: self.unfitness,
             given_support: self.given_support.epoch(),
             received_support: self.received_support.1.filter(|_| self.is_live() && is_confirming),
+            link: self.link.health(now),
         };
         (self.reported.replace(health) != Some(health)).then_some(health)
     }

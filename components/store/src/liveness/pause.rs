@@ -18,6 +18,13 @@ impl Failures {
         }
     }
 
+    /// Counts a failure that has made clients wait, unless a pause lasts. Even the first such failure begins one.
+    pub(super) fn begin_pause(&mut self, now: Instant) {
+        if !self.is_pausing(now) {
+            self.add(now, if self.count(now) == 0 { 2 } else { 1 });
+        }
+    }
+
     pub(super) fn count(self, now: Instant) -> u16 {
         if now.since(self.last_at) < FAILURES_KEPT { self.count } else { 0 }
     }

@@ -3,6 +3,7 @@
 use types::StoreId;
 
 use crate::{
+    disk::space::Space,
     health::fitness::LeaderPreference,
     message::{Probe, SleepDigest, StoreHeartbeat, SupportEpoch, SupportRequest},
 };
@@ -21,8 +22,10 @@ pub(crate) enum LivenessMail {
     Stores(Vec<StoreId>),
     /// A raft worker is at work. `is_at_rest`: it has no timers, and waits for mail.
     Pulse { at: usize, number: u64, is_at_rest: bool },
-    /// The disk of this store has become full (`true`), or has room again.
-    DiskFull(bool),
+    /// The free space of this store's disk has reached another level.
+    Space(Space),
+    /// Leaders on this store have stepped down because they could not commit.
+    SteppedDown,
     /// This store is about to stop.
     Stopping,
     /// An operator has asked this store to lead nothing, or to lead again.

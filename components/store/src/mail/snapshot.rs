@@ -1,5 +1,7 @@
 //! The stages of a snapshot, and the mail of the snapshot worker. `operation/snapshot` takes the steps.
 
+use std::collections::BTreeSet;
+
 use engine::EndedPeer;
 use types::{PeerId, PeerIdentity, RegionId, RegionSize, StoreId, Term};
 
@@ -22,6 +24,8 @@ pub(crate) enum SnapshotStage {
 pub(crate) enum SnapshotMail {
     /// A leader wants a peer to have a snapshot of the region.
     Send(Wanted),
+    /// These regions cannot commit while clients wait, so their snapshots go first.
+    Awaited(BTreeSet<RegionId>),
     /// Another store announces a snapshot.
     Header(StoreId, Box<SnapshotHeader>),
     /// Another store sends a part of a snapshot, for which the ledger has room.

@@ -51,4 +51,6 @@ pub struct LinkReport {
     pub round_trip_micros: u32,
     /// The number of times that the sender has lost the receiver of late.
     pub outage_count: u16,
+    /// True if the sender is out of disk space, and drops the entries of all regions but the placement group.
+    pub refuses_entries: bool,
 }

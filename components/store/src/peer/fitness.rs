@@ -7,7 +7,7 @@ use super::Peer;
 use crate::{
     disk::space::Space,
     health::{
-        fitness::{Reason, Unfitness},
+        fitness::{Ability, Reason, Unfitness},
         other::OtherHealth,
     },
     limits::SILENT_AFTER,
@@ -15,13 +15,13 @@ use crate::{
 
 impl Peer {
     /// Hands the leadership to the best voter whose store can lead. A store that is about to stop takes any live voter;
-    /// another unfit store keeps the leadership if all others are unfit or silent, unless this peer is in
+    /// another unfit store keeps the leadership if all others are silent or no fitter, unless this peer is in
     /// quarantine. Returns whether a transfer has begun.
     pub(crate) fn hand_over(
         &mut self,
         now: Instant,
         health_of: impl Fn(StoreId) -> OtherHealth,
-        is_stopping: bool,
+        own: Unfitness,
     ) -> bool {
         if !self.is_leader() || self.group.is_transferring() {
             return false;
@@ -32,13 +32,14 @@ impl Peer {
         let is_asleep = self.group.is_asleep();
         let rank = |peer: &PeerStatus| {
             let health = health_of(self.find_store(peer.id)?);
-            let is_fit = health.unfitness.is_fit();
+            let ability = Ability::of(health.unfitness);
             let follows = peer.replication == Replication::Replicate && now < peer.heard_at + SILENT_AFTER;
             let is_ready = is_asleep || follows;
-            let can_lead = !health.is_unreachable()
+            let can_lead = !health.is_cut_off()
                 && !self.is_in_quarantine(peer.id)
-                && (is_stopping || ((is_fit || self.is_quarantined) && is_ready));
-            can_lead.then_some((is_fit, is_ready, peer.match_index, peer.heard_at, peer.id))
+                && (own.has(Reason::Stopping)
+                    || ((ability > Ability::of(own) || self.is_quarantined) && is_ready));
+            can_lead.then_some((ability, is_ready, peer.match_index, peer.heard_at, peer.id))
         };
         let status = self.group.status();
         let others = status

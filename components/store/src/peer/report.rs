@@ -131,9 +131,11 @@ impl Peer {
         }
         let status = self.group.status();
         let others = || status.peers.iter().filter(|peer| peer.id != self.me.id);
-        // A leader sleeps beside a peer that lacks entries only if that peer's store gives no support.
+        // A leader sleeps beside a peer that lacks entries only if that peer waits, or its store gives no support.
         let is_absent = |peer: &PeerStatus| self.is_asleep() && peer.match_index < status.last.index;
-        let is_down = |peer: &&PeerStatus| now.since(peer.heard_at) > PEER_DOWN_AFTER || is_absent(peer);
+        let is_down = |peer: &&PeerStatus| {
+            (now.since(peer.heard_at) > PEER_DOWN_AFTER || is_absent(peer)) && !self.group.is_waiting(peer.id)
+        };
         let is_new = now.since(since) < REPORT_LOOK_INTERVAL;
         let was_troubled = |id| {
             self.reported

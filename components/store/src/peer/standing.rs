@@ -61,7 +61,9 @@ impl Leading {
         for member in change.peers {
             let mut epoch = Some(shared.own_support());
             if member.id != peer.me.id {
-                epoch = others.health_of(member.store_id).received_support;
+                let health = others.health_of(member.store_id);
+                epoch = health.received_support;
+                peer.group.hold_entries(now, member.id, health.refuses_entries(peer.region_id));
                 let is_given = peer.group.fortification(member.id) == Some(Fortification::Given);
                 if !is_given {
                     let next = if epoch.take().is_some() {
@@ -108,6 +110,12 @@ impl Peer {
         } else {
             health.given_support.filter(|_| self.group.is_fortifying())
         }
+    }
+
+    /// Returns the follower on a store, if this peer leads.
+    pub(crate) fn follower_on(&self, store: StoreId) -> Option<PeerId> {
+        let (_, change) = self.group.configurations().last().filter(|_| self.is_leader())?;
+        change.peers.iter().find(|member| member.store_id == store).map(|member| member.id)
     }
 
     /// Returns the stores on whose support this peer's lease rests.

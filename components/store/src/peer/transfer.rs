@@ -1,7 +1,7 @@
 //! The start of every transfer of the leadership that the store asks for: a goal, a change of peers, or a hand-over.
 //!
 //! A leader proposes nothing during a transfer, and waits an election timeout for a store that does not answer. So no
-//! transfer begins to a store that is suspected to be down, or that does not hear this one.
+//! transfer begins to a store that is suspected to be down, that does not hear this one, or whose link is stuck.
 
 use telemetry::names;
 use types::{Instant, PeerId, StoreId};

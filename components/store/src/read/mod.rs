@@ -257,7 +257,7 @@ impl ReadWorker {
         let route = match route {
             Ok(route) => route,
             Err(error) => {
-                if matches!(error, Error::NotLeader { leader: Some(_), .. }) {
+                if matches!(error, Error::NotLeader { .. }) {
                     self.shared.router.send_raft(region_id, RaftMail::Misdirected(region_id));
                 }
                 return request.responder.reply(Err(error));

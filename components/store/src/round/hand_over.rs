@@ -34,8 +34,8 @@ impl RaftWorker {
     pub(super) fn hand_over(&mut self, now: Instant) {
         let is_stopping = self.unfitness.has(Reason::Stopping);
         self.next_hand_over = Some(now + if is_stopping { DRAIN_INTERVAL } else { HAND_OVER_INTERVAL });
-        let others = std::mem::take(&mut self.others);
-        self.for_each_peer(|peer| peer.hand_over(now, |store| others.health_of(store), is_stopping));
+        let (others, own) = (std::mem::take(&mut self.others), self.unfitness);
+        self.for_each_peer(|peer| peer.hand_over(now, |store| others.health_of(store), own));
         self.others = others;
     }
 }

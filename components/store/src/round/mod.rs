@@ -173,6 +173,7 @@ impl RaftWorker {
             RaftMail::Timestamp(timestamp) => self.on_timestamp(timestamp),
             RaftMail::Messages(envelopes) => {
                 metrics::counter!(names::RAFT_MESSAGES_RECEIVED).increment(envelopes.len() as u64);
+                self.note_acknowledgements(now.monotonic, &envelopes);
                 envelopes.into_iter().for_each(|envelope| self.on_message(now.monotonic, envelope));
             }
             RaftMail::Persisted(persisted) => {
@@ -195,9 +196,7 @@ impl RaftWorker {
             RaftMail::Release(from, step, followers) => {
                 followers.into_iter().for_each(|it| self.on_release(now.monotonic, from, step, it))
             }
-            RaftMail::Misdirected(region_id) => {
-                self.peers.get_mut(&region_id).into_iter().for_each(|peer| self.support.probe_leader(peer))
-            }
+            RaftMail::Misdirected(region_id) => self.on_misdirected(now.monotonic, region_id),
             RaftMail::ListSleepers(to) => self.list_sleepers(to),
             RaftMail::StoreUnreachable(store) => self.on_unreachable(now.monotonic, store),
             RaftMail::Flushed => self.on_flushed(now.monotonic),
@@ -221,7 +220,7 @@ impl RaftWorker {
         let store_id = self.shared.ident.store_id;
         let check_time = |()| peer.region().map_or(Ok(()), |region| self.time.check(store_id, region));
         if let Err(error) = peer.check_context(store_id, &proposal.context).and_then(check_time) {
-            self.support.probe_leader(peer);
+            self.on_misdirected(arrived, region_id);
             return proposal.responder.reply(Err(error));
         }
         let health_of = |store| self.others.health_of(store).unfitness;
@@ -355,6 +354,7 @@ impl RaftWorker {
                 && peer.scheduled == at
             {
                 peer.scheduled = Instant::MAX;
+                self.support.campaigns.postpone_if_futile(now.monotonic, peer, &self.others);
                 peer.tick(now);
                 peer.touch(&mut self.touched);
             }

@@ -16,7 +16,7 @@ impl RaftWorker {
         let before = self.others.health_by_store.insert(store, health).unwrap_or_default();
         self.others.has_full_store =
             self.others.health_by_store.values().any(|other| other.unfitness.has(Reason::DiskFull));
-        if before.is_unreachable() != health.is_unreachable()
+        if before.is_cut_off() != health.is_cut_off()
             || before.unfitness.is_fit() != health.unfitness.is_fit()
         {
             self.share_avoided();
@@ -25,6 +25,13 @@ impl RaftWorker {
         if is_restarted || (health.is_suspected && !before.is_suspected) {
             self.suspect_leaders(now, store);
         }
+        if health.confirms() && (is_restarted || !before.confirms()) {
+            self.resume_campaigns(now);
+        }
+        if before.link.has_backlog && !health.link.has_backlog {
+            self.note_receiving(now, store);
+        }
+        self.follow_refusal(now, store, before);
         self.on_sleepers_store(now, store, before, is_restarted);
         self.on_support_changed(now, store, before);
     }
@@ -35,7 +42,7 @@ impl RaftWorker {
             self.others.health_by_store.iter().filter(|(_, it)| is_meant(**it)).map(|(id, _)| *id).collect()
         };
         let avoided = Arc::new(AvoidedStores {
-            unreachable: stores(OtherHealth::is_unreachable),
+            unreachable: stores(OtherHealth::is_cut_off),
             unfit: stores(|it| !it.unfitness.is_fit()),
         });
         self.peers.values_mut().for_each(|peer| peer.avoided = Arc::clone(&avoided));

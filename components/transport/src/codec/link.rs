@@ -23,6 +23,7 @@ pub(super) fn encode_report(report: LinkReport) -> Option<wire::LinkReport> {
         are_snapshots_queued: report.are_snapshots_queued,
         round_trip_micros: report.round_trip_micros,
         outage_count: report.outage_count.into(),
+        refuses_entries: report.refuses_entries,
     })
 }
 
@@ -33,6 +34,7 @@ pub(super) fn decode_report(report: wire::LinkReport) -> LinkReport {
         are_snapshots_queued: report.are_snapshots_queued,
         round_trip_micros: report.round_trip_micros,
         outage_count: u16::try_from(report.outage_count).unwrap_or(u16::MAX),
+        refuses_entries: report.refuses_entries,
     }
 }
 
@@ -51,6 +53,7 @@ mod tests {
             are_snapshots_queued: false,
             round_trip_micros: 3,
             outage_count: 4,
+            refuses_entries: true,
         };
         let probe = Probe { lane: Lane::Snapshot, incarnation: Incarnation(5), sent_at: Instant(6) };
         for message in [

@@ -200,7 +200,9 @@ impl Peer {
             return;
         }
         let is_repeated = self.contact.is_leaderless;
-        self.contact = LastHeard { at: now, is_leaderless: true, ..self.contact };
+        // A question fares no better than a campaign, so the next one waits as long.
+        let at = self.group.postponed_until().map_or(now, |until| now.max(until - MEMBERSHIP_ASK_INTERVAL));
+        self.contact = LastHeard { at, is_leaderless: true, ..self.contact };
         if self.is_empty_peer() {
             // It ends in this round or stays: a leader may give it data in the next. Nothing bars the region behind it,
             // so the completion of a write that is under way would reach the region's next peer here.

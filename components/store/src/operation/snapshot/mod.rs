@@ -17,6 +17,7 @@
 
 mod accept;
 mod install;
+mod queue;
 mod receive;
 mod send;
 
@@ -31,13 +32,13 @@ use types::{Instant, Pacer, RegionId, StoreId};
 
 pub(crate) use self::install::delete_stray_files;
 pub(super) use self::install::{check_files, write_effect};
-use self::{receive::Receiving, send::Sending};
+use self::{queue::Queue, receive::Receiving, send::Sending};
 use crate::{
     background::Background,
     directory::Meta,
     health::{damage::Damage, own::OwnHealth},
     ledger::Ledger,
-    mail::{SnapshotMail, SnapshotStage, Wanted},
+    mail::{SnapshotMail, SnapshotStage},
     message::{Lane, SnapshotMessage, StoreMessage},
     outbox::Outbox,
     ports::Transport,
@@ -84,8 +85,7 @@ pub(crate) struct SnapshotWorker {
     /// Names the next transfer. It begins at the incarnation, so that no two runs share a name.
     next_id: u64,
     sending: BTreeMap<u64, Sending>,
-    /// Transfers that wait until fewer are being sent.
-    queued: VecDeque<Wanted>,
+    queue: Queue,
     receiving: BTreeMap<(StoreId, u64), Receiving>,
     /// The last transfers that other stores have begun: a header that arrives twice must not begin one again.
     begun: VecDeque<(StoreId, u64)>,
@@ -110,7 +110,7 @@ impl SnapshotWorker {
             store_id: shared.ident.store_id,
             next_id,
             sending: BTreeMap::new(),
-            queued: VecDeque::new(),
+            queue: Queue::default(),
             receiving: BTreeMap::new(),
             begun: VecDeque::new(),
             is_disk_full: false,
@@ -124,7 +124,8 @@ impl SnapshotWorker {
 
     fn on_mail(&mut self, now: Instant, mail: SnapshotMail) {
         match mail {
-            SnapshotMail::Send(wanted) => self.queued.push_back(wanted),
+            SnapshotMail::Send(wanted) => self.queue.push(wanted),
+            SnapshotMail::Awaited(regions) => self.queue.put_first(&regions),
             SnapshotMail::Header(from, header) => self.on_header(now, from, *header),
             SnapshotMail::Chunk(from, chunk, _reservation) => self.on_chunk(now, from, chunk),
             SnapshotMail::Ack(from, ack) => self.on_ack(now, from, ack),
@@ -162,6 +163,6 @@ impl Worker for SnapshotWorker {
     fn deadline(&self) -> Option<Instant> {
         let sending = self.sending.values().map(Sending::deadline);
         let receiving = self.receiving.values().map(Receiving::deadline);
-        sending.chain(receiving).chain(self.resumes_at).min()
+        sending.chain(receiving).chain(self.resumes_at).chain(self.queue.deadline()).min()
     }
 }

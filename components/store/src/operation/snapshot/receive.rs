@@ -5,7 +5,7 @@ use bytes::Bytes;
 use kv::rows::RegionRows;
 use types::{Instant, RegionId, RegionSize, StoreId};
 
-use super::{SnapshotWorker, install::WITH_PAIRS};
+use super::{SnapshotWorker, install::WITH_PAIRS, queue};
 use crate::{
     limits::{SNAPSHOT_STALL_MAX, SNAPSHOTS_MAX, SNAPSHOTS_REMEMBERED_MAX, SNAPSHOTS_WAITING_MAX},
     mail::{OperationMail, ReceivedSnapshot, SnapshotStage},
@@ -98,13 +98,13 @@ impl SnapshotWorker {
         }
         // The reserve is for data that this store has already accepted.
         if self.is_disk_full {
-            return Err("the disk is full".to_owned());
+            return Err(queue::DISK_FULL.to_owned());
         }
         if self.parts.kv.stats().is_crowded {
-            return Err("compactions are behind".to_owned());
+            return Err(queue::CROWDED.to_owned());
         }
         if self.parts.meta.reserved_count() >= SNAPSHOTS_WAITING_MAX {
-            return Err("earlier snapshots are not installed yet".to_owned());
+            return Err(queue::NOT_INSTALLED.to_owned());
         }
         let region_id = header.region.id;
         if let Some(view) = self.parts.views.find(region_id) {
@@ -130,7 +130,7 @@ impl SnapshotWorker {
             self.receiving.iter().filter(|(_, other)| same(other)).map(|(key, _)| *key).collect();
         older.into_iter().for_each(|key| self.cancel(key));
         if self.receiving.len() >= SNAPSHOTS_MAX {
-            return Err("too many snapshots are being received".to_owned());
+            return Err(queue::TOO_MANY.to_owned());
         }
         Ok(())
     }

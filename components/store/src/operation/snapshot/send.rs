@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 use engine::KvSnapshot;
 use kv::rows::{RegionRows, Slice, Walk};
 use raft::SnapshotOutcome;
-use types::{ConfigurationChange, Index, Instant, PeerIdentity, RegionId, StoreId};
+use types::{ConfigurationChange, Index, Instant, PeerIdentity, Reason, RegionId, StoreId};
 
 use super::SnapshotWorker;
 use crate::{
@@ -101,20 +101,15 @@ impl Sending {
 
 impl SnapshotWorker {
     pub(super) fn start_queued(&mut self, now: Instant) {
-        while self.sending.len() < SNAPSHOTS_MAX
-            && let Some(wanted) = self.take_fairest()
-        {
+        self.queue.end_pauses(now, |store| {
+            let unfit_stores = &self.parts.health.condition.lock().unfit_stores;
+            unfit_stores.iter().any(|(id, unfitness)| *id == store && unfitness.has(Reason::DiskFull))
+        });
+        while self.sending.len() < SNAPSHOTS_MAX {
+            let sending_count = |to| self.sending.values().filter(|sending| sending.to_store() == to).count();
+            let Some(wanted) = self.queue.take_fairest(sending_count) else { break };
             self.start(now, &wanted);
         }
-    }
-
-    /// Takes the oldest request for the store that receives the fewest snapshots, so that a store that does not answer
-    /// delays the others as little as possible. Repairs pass moves.
-    fn take_fairest(&mut self) -> Option<Wanted> {
-        let busy = |to: StoreId| self.sending.values().filter(|sending| sending.to_store() == to).count();
-        let places = self.queued.iter().enumerate();
-        let (at, _) = places.min_by_key(|(at, wanted)| (busy(wanted.to.store_id), !wanted.is_repair, *at))?;
-        self.queued.remove(at)
     }
 
     fn start(&mut self, now: Instant, wanted: &Wanted) {
@@ -171,13 +166,17 @@ impl SnapshotWorker {
         match ack.status {
             SnapshotStatus::Continue { next_chunk } => sending.on_staged(now, next_chunk),
             SnapshotStatus::Done => {
+                self.queue.on_sent(from);
                 if let Some(sending) = self.sending.remove(&ack.id) {
                     metrics::counter!(telemetry::names::SNAPSHOTS_SENT).increment(1);
                     let header = sending.header;
                     self.report(header.region.id, header.to, SnapshotOutcome::Sent(header.position.index));
                 }
             }
-            SnapshotStatus::Refused(reason) => self.fail(ack.id, &reason),
+            SnapshotStatus::Refused(reason) => {
+                self.queue.on_refused(now, from, &reason);
+                self.fail(ack.id, &reason);
+            }
         }
     }
 
@@ -210,8 +209,7 @@ impl SnapshotWorker {
     pub(super) fn pump(&mut self, now: Instant) {
         self.resumes_at = None;
         // A repair may wait for the place of a move.
-        let is_urgent =
-            self.sending.values().any(|it| it.is_repair) || self.queued.iter().any(|it| it.is_repair);
+        let is_urgent = self.sending.values().any(|it| it.is_repair) || self.queue.has_repair();
         // Go on behind the transfer that was served last. If the rate allows one chunk at a time, each transfer gets
         // its turn.
         let behind = self.sending.range(self.last_served.saturating_add(1)..);

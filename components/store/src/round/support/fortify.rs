@@ -2,7 +2,7 @@
 //! that epoch still lasts, the follower fortifies the leader, and its answers name the epoch too.
 
 use raft::{Fortification, MessageBody};
-use types::{Instant, StoreId};
+use types::{Feature, Instant, RegionId, StoreId};
 
 use super::Support;
 use crate::{
@@ -31,6 +31,13 @@ impl Support {
         let is_taken = peer.on_message(now, envelope);
         if term > peer.group.term() && !is_pre_vote {
             return self.probe_leader(peer);
+        }
+        if is_pre_vote
+            && peer.group.is_quiet()
+            && peer.group.fortification(from.id) == Some(Fortification::Wanted)
+        {
+            // The heartbeats to this peer may have backed off while it could not answer.
+            peer.group.reassure(from.id, peer.group.term());
         }
         if !is_taken || epoch.is_none() || term != peer.group.term() {
             return;
@@ -101,6 +108,23 @@ impl Support {
 }
 
 impl RaftWorker {
+    /// Makes the leaders hold their entries for a store that has begun to refuse them, or send them once it has stopped.
+    pub(crate) fn follow_refusal(&mut self, now: Instant, store: StoreId, before: OtherHealth) {
+        let health = self.others.health_of(store);
+        let refusals =
+            |it: OtherHealth| [RegionId::PLACEMENT, RegionId::FIRST].map(|id| it.refuses_entries(id));
+        if refusals(before) == refusals(health) || !self.shared.version.get().has(Feature::Support) {
+            return;
+        }
+        for peer in self.peers.values_mut() {
+            let Some(follower) = peer.follower_on(store) else { continue };
+            peer.group.hold_entries(now, follower, health.refuses_entries(peer.region_id));
+            if peer.group.match_index(follower) < Some(peer.group.last().index) {
+                self.support.unfortified.insert(peer.region_id);
+            }
+        }
+    }
+
     /// Ends the fortifications of the epochs that have ended between this store and another.
     pub(crate) fn on_support_changed(&mut self, now: Instant, store: StoreId, before: OtherHealth) {
         let health = self.others.health_of(store);
@@ -114,20 +138,16 @@ impl RaftWorker {
                 is_led_there
             });
         }
+        self.support.throttles.entry(store).or_default().on_health(now, before, health);
         if health.received_support == before.received_support {
             return;
         }
-        if health.received_support.is_some() {
-            self.support.throttles.entry(store).or_default().on_support(now, health.incarnation);
-        }
         self.support.supporters.clear();
-        for peer in self.peers.values_mut().filter(|peer| peer.is_leader()) {
-            let members =
-                peer.group.configurations().last().into_iter().flat_map(|(_, change)| &change.peers);
-            let Some(follower) = members.copied().find(|member| member.store_id == store) else { continue };
+        for peer in self.peers.values_mut() {
+            let Some(follower) = peer.follower_on(store) else { continue };
             let was_at_rest = peer.group.is_at_rest();
-            let was_given = peer.group.fortification(follower.id) == Some(Fortification::Given);
-            peer.set_fortification(now, follower.id, Fortification::Unavailable);
+            let was_given = peer.group.fortification(follower) == Some(Fortification::Given);
+            peer.set_fortification(now, follower, Fortification::Unavailable);
             if was_at_rest && !peer.has_quorum_of(&self.others) {
                 peer.group.quorum_lost(now);
             }

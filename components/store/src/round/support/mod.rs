@@ -8,6 +8,8 @@
 //! | `release.rs` | raft worker | frees the followers of a leader that has stepped down or ended |
 //! | `comparison.rs` | raft worker | finds followers that no release has reached |
 //! | `rest.rs` | raft worker | frees the memory of idle peers, and finds entries that stay uncommitted |
+//! | `stall.rs` | raft worker | makes a leader that cannot commit step down |
+//! | `campaigns.rs` | raft worker | postpones campaigns that cannot win |
 //! | `throttle.rs` | raft worker | keeps the elections after a lapse of support from filling the link |
 //!
 //! - **S1** A store relies on an epoch for one lease from its request. The supporter keeps it for one promise from its answer.
@@ -15,10 +17,12 @@
 //! - **S3** A peer that names an epoch in a message votes for no other until that epoch ends, or its leader lets it.
 //! - **S4** A view loses its supporters before a release or a TimeoutNow leaves the store.
 
+mod campaigns;
 mod comparison;
 mod fortify;
 mod release;
 mod rest;
+mod stall;
 mod throttle;
 
 use std::{
@@ -29,7 +33,7 @@ use std::{
 use types::{Feature, Instant, RegionId, StoreId};
 
 pub(crate) use self::comparison::DigestChanges;
-use self::{release::Releases, rest::AwakePeers, throttle::Throttle};
+use self::{campaigns::Campaigns, release::Releases, rest::AwakePeers, throttle::Throttle};
 use crate::{
     lease::Supporters,
     limits::{FORTIFY_INTERVAL, FORTIFY_REGIONS_MAX},
@@ -42,12 +46,13 @@ use crate::{
 #[derive(Default)]
 pub(crate) struct Support {
     pub(crate) digests: DigestChanges,
+    pub(crate) campaigns: Campaigns,
     releases: Releases,
     awake: AwakePeers,
     throttles: BTreeMap<StoreId, Throttle>,
     /// The supporters that leaders have had since the last change of an epoch, to be shared.
     supporters: BTreeSet<Arc<Supporters>>,
-    /// Leaders that wait for their turn to be fortified in a new epoch. A request lets one go first.
+    /// Leaders that wait for their turn to be fortified in a new epoch, or to send entries that they have held. A request lets one go first.
     unfortified: BTreeSet<RegionId>,
     fortify_at: Instant,
 }

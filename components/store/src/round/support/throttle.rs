@@ -1,15 +1,17 @@
-//! The limit on heartbeats and pre-votes to a store whose support is missing or flaps.
+//! The limits on heartbeats and pre-votes to a store whose link is in trouble.
 //!
 //! Without support, all regions repeat these messages by their timers. They would fill a narrow link and crowd out the store
-//! heartbeats, and so end the support again as soon as it returns. The limit therefore falls with each lapse, and rises with time.
+//! heartbeats, and so end the support again as soon as it returns. So a lapse of support lowers the limit, and from there it follows
+//! the link like a congestion window: it falls while round trips show a queue, and rises quickly while they do not.
 
 use raft::{Fortification, MessageBody};
 use types::{Feature, Incarnation, Instant, RegionId};
 
 use crate::{
+    health::other::OtherHealth,
     limits::{
-        THROTTLE_DOUBLES_AFTER, THROTTLE_HALVINGS, THROTTLE_INTERVAL, THROTTLE_MESSAGES_MAX,
-        UNSUPPORTED_MESSAGES_MAX,
+        CAMPAIGNS_WITHOUT_STUCK_LINKS, STUCK_RETRIES_MAX, THROTTLE_GROWTH_PART, THROTTLE_INTERVAL,
+        THROTTLE_LAPSE_FACTOR, THROTTLE_MESSAGES_MAX, THROTTLE_MESSAGES_MIN, UNSUPPORTED_MESSAGES_MAX,
     },
     message::{Lane, RaftEnvelope, StoreMessage},
     peer::Peer,
@@ -21,31 +23,91 @@ use crate::{
 pub(super) struct Throttle {
     /// The run of the store that has last given support.
     supporter: Option<Incarnation>,
-    ends_at: Instant,
-    /// The end of the present interval, and its messages.
-    interval: (Instant, usize),
+    /// The messages of one interval. `None` if the link has shown that it needs no limit.
+    limit: Option<usize>,
+    interval_end: Instant,
+    sent: SentCounts,
+}
+
+/// The messages of the present interval. Each kind has a quota of its own, so idle regions delay none for which a client waits.
+#[derive(Default)]
+struct SentCounts {
+    idle: usize,
+    awaited: usize,
+    retries: usize,
 }
 
 impl Throttle {
-    /// Notes a new epoch of support. A restart says nothing about the link.
-    pub(super) fn on_support(&mut self, now: Instant, supporter: Incarnation) {
-        if self.supporter.replace(supporter) == Some(supporter) {
-            let [each, most] = THROTTLE_HALVINGS.map(|count| count * THROTTLE_DOUBLES_AFTER);
-            self.ends_at = now + (self.ends_at.since(now) + each).min(most);
+    /// Takes a change in the other store's health. A new epoch after a restart says nothing about the link.
+    pub(super) fn on_health(&mut self, now: Instant, before: OtherHealth, health: OtherHealth) {
+        self.advance(now, before);
+        let is_new_epoch =
+            health.received_support.is_some() && health.received_support != before.received_support;
+        if is_new_epoch && self.supporter.replace(health.incarnation) == Some(health.incarnation) {
+            self.set_limit(self.limit.unwrap_or(THROTTLE_MESSAGES_MAX) / THROTTLE_LAPSE_FACTOR);
         }
     }
 
-    fn limit(&self, now: Instant, has_support: bool) -> Option<usize> {
-        let halvings = self.ends_at.since(now).as_secs().div_ceil(THROTTLE_DOUBLES_AFTER.as_secs());
-        let limit = THROTTLE_MESSAGES_MAX >> halvings;
-        if has_support { (halvings > 0).then_some(limit) } else { Some(limit.min(UNSUPPORTED_MESSAGES_MAX)) }
+    /// Ends the intervals up to `now`, in which the store had this health.
+    fn advance(&mut self, now: Instant, health: OtherHealth) {
+        while self.interval_end <= now {
+            let before = self.limit;
+            if let (Some(limit), Some(_)) = (self.limit, health.received_support) {
+                self.set_limit(if health.link.is_congested {
+                    limit / 2
+                } else {
+                    limit + limit / THROTTLE_GROWTH_PART
+                });
+            }
+            let start = if self.limit == before { now } else { self.interval_end };
+            (self.interval_end, self.sent) = (start + THROTTLE_INTERVAL, SentCounts::default());
+        }
     }
 
-    fn admits(&mut self, now: Instant, limit: usize) -> bool {
-        let (end, count) = self.interval;
-        self.interval = if now < end { (end, count + 1) } else { (now + THROTTLE_INTERVAL, 1) };
-        self.interval.1 <= limit
+    fn set_limit(&mut self, limit: usize) {
+        self.limit = (limit < THROTTLE_MESSAGES_MAX).then_some(limit.max(THROTTLE_MESSAGES_MIN));
     }
+
+    fn limit(&self, health: OtherHealth) -> usize {
+        let limit = self.limit.unwrap_or(usize::MAX);
+        if health.received_support.is_some() { limit } else { limit.min(UNSUPPORTED_MESSAGES_MAX) }
+    }
+
+    fn admits(
+        &mut self,
+        Peer { group, .. }: &Peer,
+        envelope: &RaftEnvelope,
+        health: OtherHealth,
+        is_awaited: bool,
+    ) -> bool {
+        let body = &envelope.message.body;
+        if matches!(body, MessageBody::Heartbeat { .. }) {
+            if group.has_resting_quorum() && health.link.is_stuck {
+                return take(&mut self.sent.retries, STUCK_RETRIES_MAX);
+            }
+            // The heartbeats within a fortified group serve requests. Those that keep a leader cost less than an election.
+            let is_fortified =
+                group.is_fortified() && group.fortification(envelope.to.id) == Some(Fortification::Given);
+            let is_clear = health.received_support.is_some() && !health.link.is_congested;
+            if is_fortified || (is_clear && !group.has_resting_quorum()) {
+                return true;
+            }
+        } else if !matches!(body, MessageBody::VoteRequest { is_pre_vote: true, .. }) {
+            return true;
+        } else if health.link.is_stuck && group.campaign_count() <= CAMPAIGNS_WITHOUT_STUCK_LINKS {
+            return false;
+        }
+        let limit = self.limit(health);
+        // All clients need the placement group.
+        envelope.region_id == RegionId::PLACEMENT
+            || take(if is_awaited { &mut self.sent.awaited } else { &mut self.sent.idle }, limit)
+    }
+}
+
+/// Counts a message, and returns whether it is within its quota.
+fn take(count: &mut usize, quota: usize) -> bool {
+    *count += 1;
+    *count <= quota
 }
 
 impl RaftWorker {
@@ -55,48 +117,55 @@ impl RaftWorker {
             return;
         }
         for (to, messages) in self.out.messages.batches_in(Lane::Liveness) {
-            let throttle = self.support.throttles.entry(to).or_default();
-            let Some(limit) = throttle.limit(now, self.others.health_of(to).received_support.is_some())
-            else {
+            let (throttle, health) =
+                (self.support.throttles.entry(to).or_default(), self.others.health_of(to));
+            throttle.advance(now, health);
+            if throttle.limit(health) == usize::MAX && !health.link.is_stuck {
                 continue;
-            };
+            }
             messages.retain(|message| {
                 let StoreMessage::Raft(envelope) = message else { return true };
-                let is_limited =
-                    self.peers.get(&envelope.region_id).is_some_and(|peer| is_limited(peer, envelope));
-                !is_limited || throttle.admits(now, limit)
+                self.peers.get(&envelope.region_id).is_none_or(|peer| {
+                    throttle.admits(
+                        peer,
+                        envelope,
+                        health,
+                        self.support.campaigns.has_waiting_client(now, peer),
+                    )
+                })
             });
         }
     }
 }
 
-/// Exempts the placement group, which all clients need, and the heartbeats within a fortified group, which serve requests.
-fn is_limited(Peer { group, .. }: &Peer, envelope: &RaftEnvelope) -> bool {
-    let is_fortified =
-        group.is_fortified() && group.fortification(envelope.to.id) == Some(Fortification::Given);
-    envelope.region_id != RegionId::PLACEMENT
-        && !is_fortified
-        && matches!(
-            envelope.message.body,
-            MessageBody::Heartbeat { .. } | MessageBody::VoteRequest { is_pre_vote: true, .. }
-        )
-}
-
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::*;
+    use crate::message::SupportEpoch;
+
+    fn supporting(run: u64) -> OtherHealth {
+        let received_support = Some(SupportEpoch::new(run, 1));
+        OtherHealth { incarnation: Incarnation(run), received_support, ..OtherHealth::default() }
+    }
 
     #[test]
-    fn the_limit_falls_with_each_lapse_within_a_run_and_rises_with_time() {
-        let (mut throttle, now) = (Throttle::default(), Instant::ZERO);
+    fn the_limit_falls_with_lapses_and_congestion_and_ends_within_six_seconds_without_them() {
+        let mut throttle = Throttle::default();
         let limits = [1, 2, 2, 2, 2, 2].map(|run| {
-            throttle.on_support(now, Incarnation(run));
-            throttle.limit(now, true)
+            throttle.on_health(Instant::ZERO, OtherHealth::default(), supporting(run));
+            throttle.limit
         });
         assert_eq!(limits, [None, None, Some(1_024), Some(128), Some(16), Some(16)]);
-        let later = |seconds, has_support| throttle.limit(now + Duration::from_secs(seconds), has_support);
-        assert_eq!([later(10, true), later(90, true), later(90, false)], [Some(32), None, Some(50)]);
+        let mut limit_at = |millis, is_congested| {
+            let mut health = supporting(2);
+            health.link.is_congested = is_congested;
+            throttle.advance(Instant::from_millis(millis), health);
+            throttle.limit
+        };
+        assert_eq!(
+            [limit_at(700, false), limit_at(60_000, true), limit_at(66_000, false)],
+            [Some(33), Some(16), None]
+        );
+        assert_eq!(throttle.limit(OtherHealth::default()), UNSUPPORTED_MESSAGES_MAX);
     }
 }

@@ -1,0 +1,126 @@
+//! The step-down of a leader that cannot commit.
+//!
+//! Followers keep a leader for as long as its store's heartbeats arrive, and those may pass where entries do not, as behind a wrong
+//! MTU. So the leader has to leave by itself. The rule: it steps down if its entries wait, the stores of no quorum are receiving
+//! entries from here, and the other voters may be able to serve without it. With the default timeouts that takes at most 5 s.
+//!
+//! A store is receiving entries unless its link is stuck, or it has acknowledged no new entry of any region for
+//! [`STALL_TIMEOUTS`] election timeouts. The time in which a narrow link moves a backlog does not count.
+
+use std::{collections::BTreeSet, time::Duration};
+
+use raft::{MessageBody, PeerStatus, Replication, quorum};
+use types::{Instant, PeerId, Reason, RegionId, StoreId};
+
+use crate::{
+    limits::STALL_TIMEOUTS,
+    mail::{LivenessMail, SnapshotMail},
+    message::RaftEnvelope,
+    peer::{Peer, other_stores::OtherStores},
+    round::RaftWorker,
+};
+
+/// A time in which a peer's oldest uncommitted entry gets no nearer to its commit.
+#[derive(Clone, Copy)]
+pub(super) struct Stall {
+    since: Instant,
+    /// A sum that each step towards the commit changes.
+    progress: u64,
+}
+
+impl RaftWorker {
+    /// Notes whether a batch of one store acknowledges new entries. An empty probe passes even where entries do not.
+    pub(crate) fn note_acknowledgements(&self, now: Instant, envelopes: &[RaftEnvelope]) {
+        let is_news = |it: &&RaftEnvelope| {
+            let MessageBody::AppendAccepted { match_index, .. } = it.message.body else { return false };
+            let known = self.peers.get(&it.region_id).and_then(|peer| peer.group.match_index(it.from.id));
+            known.is_some_and(|known| known < match_index)
+        };
+        if let Some(envelope) = envelopes.iter().find(is_news) {
+            self.note_receiving(now, envelope.from.store_id);
+        }
+    }
+
+    pub(crate) fn note_receiving(&self, now: Instant, store: StoreId) {
+        self.shared.health.acknowledged_at.lock().insert(store, now);
+    }
+
+    /// Applies the rule to the leaders whose entries have waited for these times.
+    pub(super) fn judge_stalled_leaders(&mut self, now: Instant, stalled: &[(RegionId, Duration)]) {
+        let timeout = self.shared.config.election_timeout * STALL_TIMEOUTS;
+        let acknowledged_at = self.shared.health.acknowledged_at.lock().clone();
+        let (mut count, mut awaited) = (0, BTreeSet::new());
+        for (region_id, stalled_for) in stalled {
+            let Some(peer) = self.peers.get_mut(region_id) else { continue };
+            let is_receiving = |store| {
+                let health = self.others.health_of(store);
+                let silence = now.since(acknowledged_at.get(&store).copied().unwrap_or_default());
+                !health.link.is_stuck && (health.link.has_backlog || silence.min(*stalled_for) < timeout)
+            };
+            let may_commit = quorum::joint(peer.group.configuration(), |id| {
+                id == peer.me.id || peer.find_store(id).is_some_and(is_receiving)
+            });
+            if !may_commit && peer.is_replaceable(&self.others) {
+                peer.group.quorum_lost(now);
+                peer.touch(&mut self.touched);
+                count += 1;
+            } else if self.support.campaigns.has_waiting_client(now, peer) {
+                awaited.insert(*region_id);
+            }
+        }
+        if count > 0 {
+            tracing::warn!(
+                regions = count,
+                "leaders on this store step down: their entries reach no majority"
+            );
+            self.shared.router.liveness.send(LivenessMail::SteppedDown);
+        }
+        if !awaited.is_empty() {
+            self.out.operations.snapshots.push(SnapshotMail::Awaited(awaited));
+        }
+    }
+}
+
+impl Peer {
+    /// Returns the time for which entries have waited without progress. It begins again when followers become able to write.
+    pub(super) fn time_of_stall(
+        &self,
+        now: Instant,
+        others: &OtherStores,
+        stall: &mut Option<Stall>,
+    ) -> Duration {
+        let (before, commit) = (stall.take(), self.group.commit_index());
+        if commit == self.group.last().index {
+            return Duration::ZERO;
+        }
+        let followers = if self.is_leader() { self.group.status().peers } else { Vec::new() };
+        let step =
+            |it: &PeerStatus| it.match_index.min(commit.next()).0 + u64::from(self.may_write(it, others));
+        let progress = followers.iter().map(step).fold(commit.0 + self.group.term().0, u64::wrapping_add);
+        let since = before.filter(|it| it.progress == progress).map_or(now, |it| it.since);
+        *stall = Some(Stall { since, progress });
+        now.since(since)
+    }
+
+    /// Returns whether the other voters may be able to serve. If they cannot, a leader that stays still serves reads. Their fitness
+    /// to lead does not matter, because any leader that commits is better than this one.
+    fn is_replaceable(&self, others: &OtherStores) -> bool {
+        let (followers, configuration) = (self.group.status().peers, self.group.configuration());
+        let may_write = |id: PeerId| followers.iter().any(|it| it.id == id && self.may_write(it, others));
+        quorum::joint(configuration, may_write)
+            && configuration.voters.iter().any(|id| may_write(*id) && !self.is_in_quarantine(*id))
+    }
+
+    /// Returns whether a follower may accept the entries of another leader. One that is cut off from here may well reach the others.
+    fn may_write(&self, follower: &PeerStatus, others: &OtherStores) -> bool {
+        let health = self.find_store(follower.id).map(|store| others.health_of(store)).unwrap_or_default();
+        let needs_snapshot = follower.replication == Replication::Snapshot
+            || follower.next_index <= self.group.truncated().index;
+        let is_blocked_here = health.is_cut_off() || health.link.are_snapshots_stuck;
+        // These explain a silence only if the link does not.
+        let is_busy = needs_snapshot
+            || health.unfitness.has(Reason::ApplyStuck)
+            || (health.unfitness.has(Reason::DiskFull) && self.region_id != RegionId::PLACEMENT);
+        !health.refuses_entries(self.region_id) && (is_blocked_here || !is_busy)
+    }
+}
