@@ -3,11 +3,13 @@
 mod leases;
 mod releases;
 mod rest;
+mod retries;
+mod stalls;
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use raft::MessageBody;
-use store::{RaftEnvelope, RegionStatus, ReleaseStep, StoreMessage, SupportMessage};
+use store::{Lane, RaftEnvelope, RegionStatus, ReleaseStep, StoreMessage, SupportMessage};
 use types::{ClusterVersion, Index, Outcome, RegionId, StoreId};
 
 use crate::{
@@ -107,4 +109,53 @@ fn is_granted(cluster: &mut Cluster, request: RaftEnvelope) -> bool {
 /// Returns whether the third store's peer votes for a candidate with a long log.
 fn third_votes(cluster: &mut Cluster) -> bool {
     is_granted(cluster, vote_request(cluster))
+}
+
+/// Returns five stores whose region has voters on the first `voter_count`, and is led on the first.
+fn among_five(voter_count: usize) -> Cluster {
+    let mut cluster = Cluster::with_stores(5);
+    cluster.stores().into_iter().for_each(|id| cluster.store(id).raise_version(ClusterVersion::LATEST));
+    cluster.advance(millis(500));
+    let ids = [status(&cluster, FIRST).peer.id.0, 51, 52, 53, 54];
+    cluster.set_peers(FIRST, 1, &Vec::from_iter(ids.into_iter().zip(cluster.stores()).take(voter_count)));
+    cluster.pass(millis(6_000));
+    cluster
+}
+
+fn entry_bytes(message: &StoreMessage) -> usize {
+    let Some(MessageBody::Append { entries, .. }) = body_of(message) else { return 0 };
+    entries.iter().map(|entry| entry.payload.len()).sum()
+}
+
+/// Gives the links for which `is_faulty` holds a wrong MTU. An append of more than `bytes_max` blocks its lane for eight probes,
+/// or 4 s. Then the lane has a new connection, which works until the next such append.
+fn drop_large(
+    cluster: &mut Cluster,
+    bytes_max: usize,
+    is_faulty: impl Fn(StoreId, StoreId) -> bool + 'static,
+) {
+    let mut probes_left = BTreeMap::new();
+    cluster.lose(move |from, to, message| {
+        let left: &mut u32 = probes_left.entry((from, to)).or_default();
+        if *left == 0 && is_faulty(from, to) && entry_bytes(message) > bytes_max {
+            *left = 8;
+        }
+        let is_probe = matches!(message, StoreMessage::Probe(probe) if probe.lane == Lane::Append);
+        let is_append = matches!(
+            body_of(message),
+            Some(
+                MessageBody::Append { .. }
+                    | MessageBody::AppendAccepted { .. }
+                    | MessageBody::AppendRejected { .. }
+            )
+        );
+        let is_lost = *left > 0 && (is_probe || is_append);
+        *left -= u32::from(is_lost && is_probe);
+        is_lost
+    });
+}
+
+fn cut_both_ways(cluster: &mut Cluster, one: StoreId, other: StoreId) {
+    cluster.cut_link(one, other);
+    cluster.cut_link(other, one);
 }
