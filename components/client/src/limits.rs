@@ -26,6 +26,11 @@ pub const BACKOFF_MIN: Duration = Duration::from_millis(2);
 pub const BACKOFF_MAX: Duration = Duration::from_millis(500);
 /// The longest wait for the answer to a call, from the last answer to a call before it.
 pub const CALL_TIMEOUT: Duration = Duration::from_secs(2);
+/// The silence of a store after which the client asks whether another one leads in its place. The stores wait a little longer
+/// before they elect one.
+pub(crate) const LEADER_CHECK_AFTER: Duration = Duration::from_millis(400);
+/// The time between two such questions of one connection.
+pub(crate) const LEADER_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// The factor by which the wait for a checksum is longer. The store reads a whole region for it, behind the other regions of
 /// the same request, and a retry would begin that work again.
 pub const CHECKSUM_TIMEOUT_FACTOR: u32 = 10;

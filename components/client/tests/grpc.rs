@@ -255,6 +255,23 @@ async fn a_silent_store_is_not_waited_for() {
 }
 
 #[tokio::test]
+async fn a_call_leaves_a_silent_store_once_another_one_leads() {
+    let cluster = Cluster::start(2, &[""]).await;
+    // The request would end before its call times out.
+    let retry = RetryPolicy { call_timeout: Duration::from_secs(3_600), ..RetryPolicy::default() };
+    let client = connect(&cluster, retry).await;
+    cluster.state().faults.push_back(Fault::Silence);
+    let elect = async {
+        while !cluster.state().faults.is_empty() {
+            tokio::task::yield_now().await;
+        }
+        cluster.state().leaders.insert(types::RegionId(2), types::StoreId(2));
+    };
+    tokio::join!(client.put("k", "1"), elect).0.expect("the new leader takes the write");
+    assert_eq!(cluster.state().write_count, 1);
+}
+
+#[tokio::test]
 async fn what_never_left_has_not_happened() {
     let cluster = Cluster::start(2, &[""]).await;
     let retry = RetryPolicy { backoffs_max: 3, ..RetryPolicy::default() };

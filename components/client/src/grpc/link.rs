@@ -18,7 +18,7 @@ use proto::tikvpb::{
 use tokio::{
     sync::oneshot,
     task::AbortHandle,
-    time::{MissedTickBehavior, interval, timeout},
+    time::{MissedTickBehavior, interval, sleep, timeout},
 };
 use tonic::{Status, transport::Channel};
 use types::{Instant, StoreId};
@@ -157,11 +157,13 @@ impl Link {
         let mut sweep = interval(limits::SWEEP_INTERVAL);
         sweep.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut connection = pin!(self.connect_and_receive());
+        let mut leader_check = Box::pin(self.check_leader());
         let end = loop {
             tokio::select! {
                 biased;
                 end = &mut connection => break end,
                 _ = sweep.tick() => self.sweep(),
+                () = &mut leader_check => leader_check.set(self.check_leader()),
             }
         };
         self.go_down(&end);
@@ -213,6 +215,17 @@ impl Link {
                 inner.batched.on_answer(now, number, result);
             }
         });
+    }
+
+    /// Frees the calls that wait for a store that hangs. Its connection stays open, but the other stores elect new leaders.
+    async fn check_leader(self: &Arc<Link>) {
+        sleep(limits::LEADER_CHECK_INTERVAL).await;
+        let region_id = self.inner.lock().batched.doubted_region(self.clock.now());
+        if let Some(region_id) = region_id
+            && self.placement.is_led_elsewhere(region_id, self.store_id).await
+        {
+            self.change(|inner, now| inner.batched.on_leader_moved(now));
+        }
     }
 
     fn sweep(self: &Arc<Link>) {

@@ -173,6 +173,30 @@ impl Placement {
         Ok((region, response.leader.and_then(|peer| PeerIdentity::try_from(peer).ok())))
     }
 
+    /// Returns whether another store leads a region in place of a silent one. Later requests go to the endpoint that says so.
+    pub(super) async fn is_led_elsewhere(&self, region_id: RegionId, silent: StoreId) -> bool {
+        let request =
+            pdpb::GetRegionByIdRequest { header: self.header(), region_id: region_id.0, need_buckets: false };
+        let (first, count) = (self.current.load(Ordering::Relaxed), self.endpoints.len());
+        let avoided = self.addresses.lock().get(&silent).cloned();
+        for at in (first..first + count).map(|at| at % count) {
+            let address = &self.endpoints[at];
+            let question =
+                |mut client: PdClient<Channel>| async move { client.get_region_by_id(request).await };
+            if avoided.as_deref() != Some(address_of(address))
+                && let Ok(response) = self.call_at(address, limits::PLACEMENT_TIMEOUT, question).await
+            {
+                let has_moved =
+                    response.into_inner().leader.is_some_and(|leader| leader.store_id != silent.0);
+                if has_moved {
+                    self.current.store(at, Ordering::Relaxed);
+                }
+                return has_moved;
+            }
+        }
+        false
+    }
+
     /// Returns as many regions of a range as one answer holds.
     pub(super) async fn regions(&self, range: KeyRange) -> Result<Vec<Route>, String> {
         self.scan(range, 0).await

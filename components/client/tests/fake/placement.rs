@@ -93,6 +93,16 @@ macro_rules! unused {
                 Ok(Response::new(wire::ScanRegionsResponse { header: header(), regions, ..Default::default() }))
             }
 
+            async fn get_region_by_id(
+                &self,
+                request: Request<wire::GetRegionByIdRequest>,
+            ) -> Result<Response<wire::GetRegionResponse>, Status> {
+                self.hang_if_silent().await;
+                let state = self.cluster.state();
+                let region = state.regions.iter().find(|region| region.id.0 == request.get_ref().region_id);
+                Ok(region_response(&state, region.cloned()))
+            }
+
             async fn get_prev_region(
                 &self,
                 request: Request<wire::GetRegionRequest>,
@@ -144,7 +154,6 @@ macro_rules! unused {
 }
 
 unused! {
-    get_region_by_id(wire::GetRegionByIdRequest) -> wire::GetRegionResponse;
     batch_scan_regions(wire::BatchScanRegionsRequest) -> wire::BatchScanRegionsResponse;
     get_all_stores(wire::GetAllStoresRequest) -> wire::GetAllStoresResponse;
     get_cluster_info(wire::GetClusterInfoRequest) -> wire::GetClusterInfoResponse;

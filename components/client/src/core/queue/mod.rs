@@ -3,6 +3,7 @@
 //! - Calls leave in order, as far as the window has room. The backlog thus stays in the client, which can still refuse it.
 //!   Only the steps that end a transaction pass others.
 //! - A call times out by the store's silence, and not by the backlog before it or the time that its own bytes need.
+//! - It times out early if its store is silent and has lost a leadership, provided that it is safe to repeat.
 //! - A call that has waited for half of its request's time is refused as not sent. Those that leave have time to succeed.
 //! - The answer to a call that has timed out serves its next attempt. A large call is not sent behind itself.
 
@@ -11,14 +12,19 @@ mod terms;
 mod tests;
 mod window;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::{
+    collections::{BTreeMap, VecDeque},
+    time::Duration,
+};
 
-use types::{Instant, Outcome, StoreId, Token, size::PROGRESS_BYTES_MIN};
+use types::{Instant, Outcome, RegionId, StoreId, Token, size::PROGRESS_BYTES_MIN};
 
 pub use self::terms::CallTerms;
 use self::window::{Place, Window};
 use super::{CallError, RegionError, Reply};
-use crate::limits::{BACKLOG_AFTER, MESSAGE_BYTES_MAX, REQUEST_TIMEOUT, WINDOW_MESSAGES_MIN};
+use crate::limits::{
+    BACKLOG_AFTER, LEADER_CHECK_AFTER, MESSAGE_BYTES_MAX, REQUEST_TIMEOUT, WINDOW_MESSAGES_MIN,
+};
 
 /// A reply, with the state that it shows if the store names one.
 pub type CallResult = Result<(Reply, Option<Token>), CallError>;
@@ -210,6 +216,26 @@ impl<M, W> CallQueue<M, W> {
         });
         self.overdue.retain(|_, number| self.sent.contains_key(number));
         self.late.retain(|_, (deadline, _)| now < *deadline);
+    }
+
+    /// Returns the region of a waiting call, if the store has been silent for so long that another one may lead it.
+    pub(crate) fn doubted_region(&self, now: Instant) -> Option<RegionId> {
+        let silent_since = self.sent.values().next()?.attempted_at.max(self.progress_at);
+        if now.since(silent_since) < LEADER_CHECK_AFTER {
+            return None;
+        }
+        let sent = self.sent.values().filter(|call| call.waiter.is_some()).map(|call| &call.terms);
+        sent.chain(self.unsent.iter().map(|call| &call.terms)).find_map(|terms| terms.region_id)
+    }
+
+    /// Takes the news that another store leads the doubted region. A store that hangs loses all its regions together.
+    pub(crate) fn on_leader_moved(&mut self, now: Instant) {
+        if self.doubted_region(now).is_some() {
+            let sent = self.sent.values_mut().map(|call| &mut call.terms);
+            let all = sent.chain(self.unsent.iter_mut().map(|call| &mut call.terms));
+            all.filter(|terms| terms.region_id.is_some()).for_each(|terms| terms.timeout = Duration::ZERO);
+            self.sweep(now);
+        }
     }
 
     fn refusal(&self, now: Instant, Unsent { terms, since, .. }: &Unsent<M, W>) -> Option<CallError> {

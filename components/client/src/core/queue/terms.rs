@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use types::{
-    Instant, Scan,
+    Instant, RegionId, Scan,
     txn::{TxnCommand, TxnQuery},
 };
 
@@ -20,6 +20,8 @@ use crate::{
 pub struct CallTerms {
     /// The number that the attempts of one call share, if the answer to one of them serves all.
     pub(super) id: Option<u64>,
+    /// Its region, if another leader may get it again.
+    pub(super) region_id: Option<RegionId>,
     pub size_bytes: usize,
     /// The bytes that it counts in a window.
     pub(super) window_bytes: u64,
@@ -41,7 +43,19 @@ impl CallTerms {
         let size_bytes = size_bytes(work);
         let window_bytes =
             size_bytes as u64 + answer_count(work).min(ANSWERS_COUNTED_MAX) * CALL_OVERHEAD_BYTES;
-        CallTerms { id, size_bytes, window_bytes, is_urgent: is_urgent(work), timeout, deadline }
+        CallTerms {
+            id,
+            region_id: None,
+            size_bytes,
+            window_bytes,
+            is_urgent: is_urgent(work),
+            timeout,
+            deadline,
+        }
+    }
+
+    pub(in crate::core) fn in_region(self, region_id: RegionId) -> CallTerms {
+        CallTerms { region_id: self.id.map(|_| region_id), ..self }
     }
 
     /// Returns whether a needless attempt costs its link little.
@@ -63,7 +77,7 @@ impl CallTerms {
     /// Returns the terms of an attempt at a peer that need not lead. Its answer serves no attempt at the leader.
     #[must_use]
     pub fn for_replica(self) -> CallTerms {
-        CallTerms { id: None, timeout: self.timeout.min(REPLICA_TIMEOUT), ..self }
+        CallTerms { id: None, region_id: None, timeout: self.timeout.min(REPLICA_TIMEOUT), ..self }
     }
 }
 

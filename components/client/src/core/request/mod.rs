@@ -230,7 +230,7 @@ impl Request {
         // A write without a number would happen again after the answer to its first attempt.
         let happens_once = !self.is_write || self.has_session || matches!(call.work, Work::Txn(_));
         let id = self.parts[part.0].call.filter(|_| happens_once).map(|(id, _)| id);
-        CallTerms::new(id, &call.work, self.policy.call_timeout, self.deadline())
+        CallTerms::new(id, &call.work, self.policy.call_timeout, self.deadline()).in_region(call.region.id)
     }
 
     /// Returns whether the request has returned `Finish`.
