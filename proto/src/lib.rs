@@ -48,6 +48,9 @@ pub const NOT_BEGUN: &str = "sheaf-not-begun";
 /// The metadata key with which a client of `BatchCommands` asks for empty answers while a large request arrives.
 pub const WANTS_PROGRESS: &str = "sheaf-wants-progress";
 
+/// The metadata key with which Sheaf's client names itself. A store guards the transactions of every other caller.
+pub const OWN_CLIENT: &str = "sheaf-client";
+
 /// The metadata key with which a store tells a client the form of the cluster's keys.
 pub const KEY_MODE: &str = "sheaf-keys";
 

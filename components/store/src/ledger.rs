@@ -42,7 +42,7 @@ pub enum Account {
     SnapshotsReceived,
     /// Messages that wait to be sent, without the entries and parts of snapshots in them.
     Transport,
-    /// Requests of clients that have arrived in part.
+    /// Requests of clients that have arrived in part, or wait for a guard of their transaction.
     Requests,
     /// Answers to clients that have not left for the network.
     Answers,

@@ -2,6 +2,7 @@
 
 mod commands;
 mod faults;
+mod guards;
 mod keyspaces;
 mod locks;
 mod own_client;

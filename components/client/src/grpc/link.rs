@@ -177,7 +177,7 @@ impl Link {
         };
         let mut client =
             TikvClient::new(channel.clone()).max_decoding_message_size(limits::MESSAGE_DECODE_BYTES_MAX);
-        let mut requests = tonic::Request::new(self.go_up(&channel));
+        let mut requests = message::named(self.go_up(&channel));
         requests.metadata_mut().insert(proto::WANTS_PROGRESS, 1.into());
         let mut responses = match client.batch_commands(requests).await {
             Ok(response) => response.into_inner(),

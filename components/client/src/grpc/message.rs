@@ -37,6 +37,13 @@ pub(super) enum Unary {
     Checksum(wire::RawChecksumRequest),
 }
 
+/// Returns a gRPC request with the header by which a store knows this client.
+pub(super) fn named<T>(body: T) -> tonic::Request<T> {
+    let mut request = tonic::Request::new(body);
+    request.metadata_mut().insert(proto::OWN_CLIENT, 1.into());
+    request
+}
+
 /// Converts a call to a request of the protocol. After `timeout` the client no longer waits for the answer.
 pub(super) fn encode(
     mut call: Call,

@@ -3,7 +3,7 @@
 use proto::tikvpb::tikv_client::TikvClient;
 use tonic::{Code, Status, transport::Channel};
 
-use super::message::{self, Unary};
+use super::message::{self, Unary, named};
 use crate::{
     core::{CallError, CallResult},
     limits,
@@ -14,15 +14,16 @@ pub(super) async fn send(channel: Channel, unary: Unary) -> CallResult {
     match unary {
         Unary::CompareAndSwap(request) => {
             let response =
-                client.raw_compare_and_swap(request).await.map_err(|status| call_error(&status))?;
+                client.raw_compare_and_swap(named(request)).await.map_err(|status| call_error(&status))?;
             message::decode_swap(response.into_inner())
         }
         Unary::KeyTtl(request) => {
-            let response = client.raw_get_key_ttl(request).await.map_err(|status| call_error(&status))?;
+            let response =
+                client.raw_get_key_ttl(named(request)).await.map_err(|status| call_error(&status))?;
             message::decode_ttl(response.into_inner())
         }
         Unary::Checksum(request) => {
-            let response = client.raw_checksum(request).await.map_err(|status| call_error(&status))?;
+            let response = client.raw_checksum(named(request)).await.map_err(|status| call_error(&status))?;
             message::decode_checksum(response.into_inner())
         }
     }

@@ -317,7 +317,7 @@ impl BatchStream {
                 };
                 let responder = Responder::for_client(sink, |sink| sink.is_closed(), answer);
                 let proposal = Proposal { context, request, responder };
-                work.proposals.extend(super::rollback::pass(
+                work.proposals.extend(super::guards::pass(
                     &self.process,
                     &self.store,
                     self.gate.client,

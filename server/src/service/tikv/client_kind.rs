@@ -1,29 +1,59 @@
-//! The kinds of clients that need different answers. The headers of a call tell them apart.
+//! The kinds of clients that need different answers.
+//!
+//! A caller gets the careful answers and every [guard](super::guards) unless its headers name a client that is known to do
+//! without them. So a new client, or another build of a known one, is safe by default.
 
 use tonic::metadata::MetadataMap;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ClientKind {
-    /// A client that gets TiKV's answers.
+    /// Any other client.
     Stock,
-    /// The crate `tikv-client`, which gets them too. The store guards some of its steps of transactions.
-    Rust,
-    /// PyPI's `tikv-client` 0.0.4, which is built on an early client-rust. Its scans take a region error for an answer
-    /// without pairs (decision 0012).
+    /// client-go. It reads the status of a transaction correctly, and expects TiKV's exact answers to that question.
+    Go,
+    /// PyPI's `tikv-client` 0.0.4, which is built on an early client-rust. It is guarded like any other, and its scans
+    /// take a region error for an answer without pairs (decision 0012).
     EarlyRust,
-    /// The crate `client`. After a region error with a message alone, it asks for fewer pairs.
+    /// A stream with tonic's default headers, as the crate `client` of formats 1 and 2 opens. It is guarded like any other,
+    /// and only a refused read has the form after which that crate asks for fewer pairs.
+    MaybeSheaf,
+    /// The crate `client`. It knows `undetermined_result`, and ends a transaction at its primary first.
     Sheaf,
 }
 
 impl ClientKind {
+    /// Returns the kind of client that makes a call with a single request.
     pub(crate) fn of(metadata: &MetadataMap) -> ClientKind {
-        let agent = metadata.get("user-agent").and_then(|agent| agent.to_str().ok()).unwrap_or_default();
-        // client-rust 0.4.0 has the same user agent as its early versions. Unlike them, it accepts gzip.
-        match agent.strip_prefix("tonic/") {
-            Some(_) if metadata.contains_key("grpc-accept-encoding") => ClientKind::Rust,
-            Some(version) if version.starts_with("0.10.") => ClientKind::EarlyRust,
-            Some(_) => ClientKind::Sheaf,
-            None => ClientKind::Stock,
+        // The crate `client` of format 3 sends only the second header.
+        if metadata.contains_key(proto::OWN_CLIENT) || metadata.contains_key(proto::WANTS_PROGRESS) {
+            ClientKind::Sheaf
+        } else if agent(metadata).contains("grpc-go/") {
+            ClientKind::Go
+        } else if plain_tonic_version(metadata).is_some_and(|version| version.starts_with("0.10.")) {
+            ClientKind::EarlyRust
+        } else {
+            ClientKind::Stock
         }
     }
+
+    /// Returns the kind of client that opens `BatchCommands`.
+    pub(crate) fn of_stream(metadata: &MetadataMap) -> ClientKind {
+        let kind = ClientKind::of(metadata);
+        let is_plain = kind == ClientKind::Stock && plain_tonic_version(metadata).is_some();
+        if is_plain { ClientKind::MaybeSheaf } else { kind }
+    }
+
+    /// Returns whether the client asks for fewer pairs after a region error with a message alone.
+    pub(crate) fn shortens_reads(self) -> bool {
+        matches!(self, ClientKind::Sheaf | ClientKind::MaybeSheaf)
+    }
+}
+
+fn agent(metadata: &MetadataMap) -> &str {
+    metadata.get("user-agent").and_then(|agent| agent.to_str().ok()).unwrap_or_default()
+}
+
+/// Returns the version of tonic if the call has its default headers. client-rust 0.4.0 does not: it accepts gzip.
+fn plain_tonic_version(metadata: &MetadataMap) -> Option<&str> {
+    agent(metadata).strip_prefix("tonic/").filter(|_| !metadata.contains_key("grpc-accept-encoding"))
 }

@@ -99,7 +99,7 @@ impl Gate {
     /// Gives a refusal the form that the client acts on.
     pub(crate) fn refusal(self, refusal: Refusal) -> Refusal {
         match refusal {
-            Refusal::Text(text) if self.client != ClientKind::Sheaf => Refusal::Final(text),
+            Refusal::Text(text) if !self.client.shortens_reads() => Refusal::Final(text),
             Refusal::Region(_) | Refusal::Text(_) | Refusal::Final(_) => refusal,
         }
     }

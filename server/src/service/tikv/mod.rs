@@ -5,16 +5,15 @@ pub(super) mod calls;
 pub(super) mod client_kind;
 mod destroy;
 pub(super) mod gate;
+mod guards;
 pub(super) mod key_codec;
 pub(super) mod region_error;
-pub(super) mod rollback;
 pub(super) mod scan;
 mod sink;
 mod split;
 
 use std::{sync::Arc, time::Instant};
 
-use client::{TxnError, core::txn};
 use metrics::counter;
 use proto::{kvrpcpb as wire, tikvpb};
 use store::{Account, Proposal, ReadRequest, Responder};
@@ -86,27 +85,10 @@ impl Tikv {
             Ok(taken) => taken,
             Err(refusal) => return Ok(Response::new(W::Response::refused(refusal))),
         };
-        // These clients make only single calls.
-        let is_rust = matches!(gate.client, ClientKind::Rust | ClientKind::EarlyRust);
-        if let Some(command) = request.command.txn().filter(|command| is_rust && txn::needs_guard(command)) {
-            let client =
-                self.state.client.get().await.map_err(|error| Status::unavailable(error.to_string()))?;
-            match Box::pin(txn::guard(client, command)).await {
-                Ok(()) => {}
-                Err(TxnError::Request(error)) => return Err(Status::unavailable(error.to_string())),
-                Err(refusal) => {
-                    return Ok(Response::new(W::Response::refused(Refusal::text(refusal.to_string()))));
-                }
-            }
-        }
         let (region_id, failure_of) = (context.region_id, gate.failure_of(&request.command));
         let (responder, receiver) = responder();
-        let passed = rollback::pass(
-            &self.state,
-            &running.store,
-            gate.client,
-            Proposal { context, request, responder },
-        );
+        let passed =
+            guards::pass(&self.state, &running.store, gate.client, Proposal { context, request, responder });
         passed.into_iter().for_each(|proposal| running.store.submit(vec![proposal]));
         let (result, token) = receiver.await.map_err(|_| Status::unavailable("the store is stopping"))?;
         failure_of(&result).map_or(Ok(()), Err)?;
@@ -205,6 +187,7 @@ macro_rules! unary {
                 request: Request<Streaming<proto::batch::Requests>>,
             ) -> Result<Response<BatchStream>, Status> {
                 let (running, gate) = self.running(request.metadata())?;
+                let gate = Gate { client: ClientKind::of_stream(request.metadata()), ..gate };
                 let (memory, caller) = (memory_of(&request), Caller::of(&request));
                 let closing = Box::pin(self.state.reached(Phase::Closing));
                 let process = (Arc::clone(&self.state), running.store.clone());
