@@ -1,12 +1,14 @@
-//! The data directory: its marker, its format, and the lock that gives it to one process.
+//! The data directory: its marker, its format, its modes, and the lock that gives it to one process.
 
 use std::{
-    fs::{self, File, TryLockError},
+    fs::{self, File, Permissions, TryLockError},
     io,
+    os::unix::fs::PermissionsExt,
     path::{Path, PathBuf},
 };
 
 use parking_lot::Mutex;
+use rustix::{fs::Mode, process::umask};
 use types::ClusterVersion;
 
 use crate::failure::{Code, Failure, Result};
@@ -21,6 +23,9 @@ const LOCK: &str = "LOCK";
 
 /// The folder that `mkfs.ext4` puts into every new file system.
 const LOST_AND_FOUND: &str = "lost+found";
+
+/// The rights of everybody but the owner.
+const NOT_OWNER: Mode = Mode::RWXG.union(Mode::RWXO);
 
 /// A data directory that this process uses.
 pub(crate) struct DataDir {
@@ -88,6 +93,25 @@ impl DataDir {
         })
     }
 
+    /// Closes the directory to other users, and every file that this process creates from here on: RocksDB takes no mode.
+    ///
+    /// The entries are closed too, because the directory may be a volume that belongs to root, and an engine may be a link to
+    /// another disk. A store that cannot close one still serves, as on a file system without modes.
+    pub(crate) fn make_private(&self) {
+        umask(NOT_OWNER);
+        let is_closed = close_to_others(&self.path).is_ok();
+        let files = [MARKER, LOCK].map(|name| self.path.join(name));
+        for path in [self.kv(), self.log(), self.audit(), self.history()].iter().chain(&files) {
+            if let Err(error) = close_to_others(path)
+                && error.kind() != io::ErrorKind::NotFound
+                && (!is_closed || path.is_symlink())
+            {
+                let path = path.display();
+                tracing::warn!(%error, "other users may read {path}: make the store's user its owner, and run `chmod go= {path}`");
+            }
+        }
+    }
+
     pub(crate) fn format(&self) -> ClusterVersion {
         *self.format.lock()
     }
@@ -144,6 +168,14 @@ fn create_durably(path: &Path) -> io::Result<()> {
         .iter()
         .filter_map(|created| created.parent())
         .try_for_each(|parent| File::open(parent)?.sync_all())
+}
+
+fn close_to_others(path: &Path) -> io::Result<()> {
+    let mode = fs::metadata(path)?.permissions().mode();
+    if mode & NOT_OWNER.bits() == 0 {
+        return Ok(());
+    }
+    fs::set_permissions(path, Permissions::from_mode(mode & !NOT_OWNER.bits()))
 }
 
 fn has_engines(path: &Path) -> bool {

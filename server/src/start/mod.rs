@@ -116,6 +116,7 @@ async fn run(
     let listener = bind(&settings, &credentials).await?;
     let address = advertised(&settings, &listener)?;
     let data_dir = DataDir::open(&path)?;
+    data_dir.make_private();
     let (state, requests) = State::new(settings, address, commit, credentials, telemetry, data_dir);
     let stores = service::Services::new(&state);
     let connections = Connections::new(connections_max);

@@ -2,6 +2,7 @@
 
 mod attacks;
 mod certificates;
+mod files;
 mod forgeries;
 mod intruders;
 mod roles;
