@@ -12,7 +12,7 @@ use std::{
 };
 
 use check::{cluster, history};
-use store::{Account, RegionStatus};
+use store::{Account, Reason, RegionStatus};
 use types::{Index, LogPosition, PeerId, RegionId, StoreId, Term};
 
 use crate::{
@@ -73,6 +73,14 @@ pub enum Violation {
         /// The state of the stores.
         statuses: String,
     },
+    /// A region has not served during an outage, although it could have.
+    #[error(
+        "region {region_id} has a healthy, connected majority, and has not served for {within:?}\n{statuses}"
+    )]
+    Unavailable { region_id: RegionId, within: Duration, statuses: String },
+    /// The traffic between the stores has stayed high during an outage.
+    #[error("without clients the stores keep sending {what}\n{statuses}")]
+    Restless { what: String, statuses: String },
     /// The cluster does not settle, although there are no faults and no requests.
     #[error("the cluster does not settle: {what}\n{statuses}")]
     NotSettled {
@@ -339,7 +347,7 @@ fn accounts(world: &World, id: StoreId) -> String {
     named.join(", ")
 }
 
-/// Returns one line for each peer.
+/// Returns one line for each store, and one for each peer.
 #[must_use]
 pub fn show(world: &World) -> String {
     let mut text = String::new();
@@ -348,6 +356,16 @@ pub fn show(world: &World) -> String {
             writeln!(text, "host {}: down", host.0).expect("writing to a string does not fail");
             continue;
         };
+        let (store_id, unfitness) = (store.ident().store_id, store.condition().unfitness);
+        let reasons: Vec<_> = Reason::ALL.into_iter().filter(|reason| unfitness.has(*reason)).collect();
+        let apart: Vec<_> =
+            world.hosts().filter(|other| !world.are_connected(host, *other)).map(|other| other.0).collect();
+        writeln!(
+            text,
+            "host {}: store {store_id}, unfit for {reasons:?}, faulty links with hosts {apart:?}",
+            host.0
+        )
+        .expect("writing to a string does not fail");
         for peer in store.regions() {
             writeln!(
                 text,

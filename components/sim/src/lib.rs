@@ -9,8 +9,9 @@
 //!                                └──▶ checks, after every event   status: the data for the checkers
 //! ```
 //!
-//! A run has three parts. The first has faults and requests. The second has no faults, and every client must be served.
-//! The third has no requests, and all peers must become equal. The simulator checks the invariants after every event.
+//! A run has up to four parts. The first has faults and requests. In the second, the [`outage`], faults last, and every healthy
+//! majority must serve. The third has no faults, and every client must be served. The fourth has no requests, and all peers
+//! must become equal. The simulator checks the invariants after every event.
 //! At the end it checks for each key that some order of the requests explains the clients' answers.
 //! `cargo sim --seed N` repeats a run, event for event.
 //!
@@ -31,6 +32,7 @@ pub mod checks;
 pub mod clients;
 mod driver;
 pub mod operator;
+pub mod outage;
 pub mod plan;
 mod port;
 pub mod readers;

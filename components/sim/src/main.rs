@@ -5,6 +5,7 @@ use std::{process::ExitCode, time::Duration};
 
 use clap::Parser;
 use sim::{
+    outage::Figures,
     run::{Goal, Totals},
     runner::{self, Seeds},
 };
@@ -60,7 +61,10 @@ fn main() -> ExitCode {
             if let Some(trace) = &end.trace {
                 print!("{trace}");
             }
-            println!("{:<8} {}  {:016x} refusals {}", end.seed, end.totals, end.digest, end.totals.refusals);
+            println!(
+                "{:<8} {}  {:016x} refusals {} downtime {:.1?}",
+                end.seed, end.totals, end.digest, end.totals.refusals, end.totals.outages.downtime_max
+            );
             totals.add(&end.totals);
             if let Some(failure) = end.failure {
                 println!("seed {} failed: {failure}", end.seed);
@@ -72,7 +76,9 @@ fn main() -> ExitCode {
     println!("total    {totals}");
     let kinds: Vec<_> = totals.by_kind.iter().map(|(kind, count)| format!("{kind} {count}")).collect();
     println!("faults by kind: {}", kinds.join(", "));
-    println!("{}\nruns with a region beyond repair: {}", totals.overlaps, totals.beyond_repair);
+    println!("{}\nlast correct replicas lost, by cause: {:?}", totals.overlaps, totals.losses);
+    let Figures { outage_count, probe_count, downtime_max } = totals.outages;
+    println!("{outage_count} outages, {probe_count} probes served, longest downtime {downtime_max:.1?}");
     if failed.is_empty() {
         return ExitCode::SUCCESS;
     }

@@ -4,10 +4,11 @@ use std::{collections::BTreeMap, fmt, time::Duration};
 
 use crate::{
     backups::Backups,
-    care::{Overlaps, ending},
+    care::{Cause, Overlaps, ending},
     checks::{self, Violation},
     clients::{Clients, Workload},
     operator::{Operator, REGIONS_MAX},
+    outage::{self, Figures, Outage},
     plan::Plan,
     readers::Readers,
     scene::Scene,
@@ -32,6 +33,9 @@ const SWEEP_MAX: Duration = Duration::from_secs(90);
 
 /// The number of sessions that read from any peer. They are few, so that the clients still make most of the load.
 const READER_COUNT: usize = 3;
+
+/// The numbers of machines, all entries equally likely. The cost of a run grows with their square.
+const HOST_COUNTS: [usize; 16] = [3, 3, 3, 3, 3, 3, 3, 3, 3, 3, 4, 5, 5, 5, 7, 9];
 
 /// The least extent of a run.
 #[derive(Clone, Copy, Debug)]
@@ -111,8 +115,9 @@ pub struct Totals {
     pub refusals: u64,
     pub by_kind: BTreeMap<String, u64>,
     pub overlaps: Overlaps,
-    /// Runs that ended early, because damage had left a region no whole copy.
-    pub beyond_repair: u64,
+    /// The regions that have lost their last correct replica, by cause.
+    pub losses: BTreeMap<Cause, u64>,
+    pub outages: Figures,
 }
 
 /// The result of a run.
@@ -135,7 +140,7 @@ impl Default for Goal {
 #[must_use]
 pub fn run(seed: u64, goal: Goal, is_trace_kept: bool) -> Report {
     let mut rng = Rng::new(seed, "run");
-    let host_count = if rng.happens(750) { 3 } else { 5 };
+    let host_count = rng.pick(&HOST_COUNTS);
     let workload = Workload::of_run(&mut rng);
     let config = draw_config(&mut rng);
     let region_count = draw_region_count(&mut rng);
@@ -167,13 +172,13 @@ pub fn run(seed: u64, goal: Goal, is_trace_kept: bool) -> Report {
     if rng.happens(500) {
         scene.txns = Some(Txns::begin(&mut scene.world, seed, workload.key_count));
     }
-    let mut time = Duration::ZERO;
-    let outcome = play(&mut scene, goal, &mut time);
+    let (mut time, mut outages) = Default::default();
+    let outcome = play(&mut scene, seed, goal, &mut time, &mut outages);
     let failure = outcome.err();
     if let Some(violation) = &failure {
         scene.world.note(format_args!("violation: {violation}"));
     }
-    let totals = Totals::of(&scene, time);
+    let totals = Totals::of(&scene, time, outages);
     let trace = scene.world.into_trace();
     Report { totals, digest: trace.digest(), trace: trace.into_text(), failure }
 }
@@ -213,7 +218,13 @@ fn draw_region_count(rng: &mut Rng) -> usize {
     if rng.happens(250) { REGIONS_MAX } else { count.min(REGIONS_MAX) }
 }
 
-fn play(scene: &mut Scene, goal: Goal, time: &mut Duration) -> Result<(), Violation> {
+fn play(
+    scene: &mut Scene,
+    seed: u64,
+    goal: Goal,
+    time: &mut Duration,
+    outages: &mut Figures,
+) -> Result<(), Violation> {
     scene.operator.begin(&mut scene.world);
     scene.clients.begin(&mut scene.world);
     scene.readers.begin(&mut scene.world);
@@ -228,11 +239,10 @@ fn play(scene: &mut Scene, goal: Goal, time: &mut Duration) -> Result<(), Violat
     };
     scene.advance(end + EXTRA, is_enough)?;
     *time = scene.world.now().since(Moment::ZERO);
-    if !ending::heal(scene)? {
-        scene.clients.stop();
-        scene.advance(scene.world.now() + SWEEP_MAX, |scene| scene.clients.are_idle())?;
-        return check_history(scene);
+    if outage::is_possible(&scene.world) {
+        *outages = Outage::draw(seed).play(scene, seed)?;
     }
+    ending::heal(scene)?;
     recover(scene)?;
     ending::end_operations(scene)
 }
@@ -285,10 +295,6 @@ pub fn recover(scene: &mut Scene) -> Result<(), Violation> {
     let hosts: Vec<_> = scene.world.hosts().collect();
     hosts.into_iter().for_each(|host| scene.world.count_refusals(host));
     // 4. Some order of the requests explains the clients' answers.
-    check_history(scene)
-}
-
-fn check_history(scene: &Scene) -> Result<(), Violation> {
     scene.clients.history().check().map(drop).map_err(|violation| Violation::History(Box::new(violation)))
 }
 
@@ -311,7 +317,7 @@ impl Totals {
     /// The names of the columns in the output of [`Totals`].
     pub const HEADER: &str = "   time    steps    ops     ok  reads faults crash power pause  part trans moves learn split merge again  regs   own retur  snap elect sleep  wake    ts  stop  txns";
 
-    fn of(scene: &Scene, time: Duration) -> Totals {
+    fn of(scene: &Scene, time: Duration, outages: Figures) -> Totals {
         let counters = scene.world.counters();
         Totals {
             time,
@@ -350,7 +356,8 @@ impl Totals {
             refusals: counters.refusals,
             by_kind: scene.plan.by_kind.clone(),
             overlaps: scene.care.overlaps.clone(),
-            beyond_repair: u64::from(scene.care.is_beyond_repair(&scene.world)),
+            losses: scene.care.losses.counts.clone(),
+            outages,
         }
     }
 
@@ -389,7 +396,8 @@ impl Totals {
         self.timestamps += other.timestamps;
         self.stops += other.stops;
         self.overlaps.add(&other.overlaps);
-        self.beyond_repair += other.beyond_repair;
+        other.losses.iter().for_each(|(cause, count)| *self.losses.entry(*cause).or_default() += count);
+        self.outages.add(other.outages);
         self.refusals += other.refusals;
         for (kind, count) in &other.by_kind {
             *self.by_kind.entry(kind.clone()).or_default() += count;

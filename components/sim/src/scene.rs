@@ -11,7 +11,7 @@ use crate::{
     plan::Plan,
     readers::{FIRST_READER, Readers},
     txns::Txns,
-    world::{Alarm, AnswerBody, CallBody, CallId, HostId, Moment, Step, World, network::Site},
+    world::{Alarm, AnswerBody, Answered, CallBody, CallId, HostId, Moment, Step, World, network::Site},
 };
 
 /// The number of steps between two checks of a condition.
@@ -33,6 +33,8 @@ pub struct Scene {
     pub care: Care,
     /// The number of steps of the world so far.
     pub step_count: u64,
+    /// The answers that the probes of an outage have not taken yet.
+    pub(crate) probe_answers: Vec<Answered>,
     /// The last call of [`Scene::call`].
     asked: Option<CallId>,
     answer: Option<AnswerBody>,
@@ -56,6 +58,7 @@ impl Scene {
             checks: Checks::new(),
             care: Care::default(),
             step_count: 0,
+            probe_answers: Vec::new(),
             asked: None,
             answer: None,
             has_backup_call: false,
@@ -120,6 +123,7 @@ impl Scene {
                         .txns
                         .as_mut()
                         .map_or(Ok(()), |txns| txns.on_answer(&mut self.world, *answered))?,
+                    Site::Probes => self.probe_answers.push(*answered),
                     Site::Host(_) => {}
                 },
                 Step::Alarm(Alarm::Client(at, number)) if at >= FIRST_READER => {

@@ -25,7 +25,7 @@ fn the_first_seeds_hold() {
         }
     });
     println!("         {}\ntotal    {totals}\n{regions_most} regions at the most", Totals::HEADER);
-    assert!(totals.beyond_repair <= by_tier(2, 4), "{} runs have ended early", totals.beyond_repair);
+    assert!(totals.outages.probe_count > 500, "regions serve while faults last: {:?}", totals.outages);
     assert!(totals.succeeded * 2 > totals.requests, "most requests succeed in spite of everything");
     assert!(totals.backups > 25, "backups succeed too: {}", totals.backups);
     assert!(totals.transactions > 100, "and transactions: {}", totals.transactions);

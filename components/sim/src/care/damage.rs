@@ -1,17 +1,22 @@
 //! Damage of single values, and the truth about each copy. A wrong value stands only under a key that no client checks.
 
-use std::ops::ControlFlow;
+use std::{ops::ControlFlow, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use kv::keys;
 use store::RequestContext;
-use types::{Command, CompareAndSwap, Feature, Index, PeerIdentity, PeerRole, Region, RegionId, Request};
+use types::{Command, CompareAndSwap, Feature, PeerIdentity, PeerRole, Region, RegionId, Request};
 
+use super::{
+    census::{Census, share_keys},
+    losses::correct_voters,
+};
 use crate::{
     clients,
     world::{CallBody, HostId, Rng, World, network::Site},
 };
 
+/// The beginning of a row that no codec accepts. The right row follows it.
 const UNREADABLE: &[u8] = b"\xff\xff\xff";
 const WRONG: &[u8] = b"\0wrong";
 
@@ -32,13 +37,17 @@ pub(super) fn truth(world: &World, region: &Region, peer: &PeerIdentity) -> Opti
     let host = world.host_of(peer.store_id)?;
     let status =
         world.store(host)?.region(region.id).filter(|it| it.peer.id == peer.id && it.region.is_some())?;
+    Some(if status.is_quarantined { Truth::Quarantined } else { truth_of_rows(world, host, region) })
+}
+
+/// Returns the state of the worst row of a region on one machine.
+pub(super) fn truth_of_rows(world: &World, host: HostId, region: &Region) -> Truth {
     let of_row = |(_, row): (Bytes, Bytes)| match &*row {
-        UNREADABLE => Truth::Unreadable,
+        row if row.starts_with(UNREADABLE) => Truth::Unreadable,
         row if row.starts_with(WRONG) => Truth::Wrong,
         _ => Truth::Right,
     };
-    let worst = rows(world, host, region).into_iter().map(of_row).max().unwrap_or(Truth::Right);
-    Some(if status.is_quarantined { Truth::Quarantined } else { worst })
+    rows(world, host, region).into_iter().map(of_row).max().unwrap_or(Truth::Right)
 }
 
 /// Returns whether all copies of a region have the same wrong values. No comparison can find those.
@@ -50,52 +59,79 @@ pub(super) fn are_equally_wrong(world: &World, region: &Region) -> bool {
     all.iter().all(|rows| *rows == all[0])
 }
 
-/// Returns whether a region has a readable voter that the log of the others can bring up to date. A store that is down may have one.
-pub(super) fn has_whole_copy(world: &World, region: &Region) -> bool {
-    let log_of = |peer: &PeerIdentity| {
-        let states = world.engines(world.host_of(peer.store_id)?)?.0.raft_states_with_ends().ok()?;
-        states.into_iter().find(|(id, _)| *id == region.id).map(|(_, state)| state)
-    };
-    let truncated =
-        region.peers.iter().filter_map(log_of).map(|log| log.truncated.index).max().unwrap_or(Index(0));
-    region.peers.iter().filter(|peer| peer.role != PeerRole::Learner).any(|peer| {
-        let Some(store) = world.host_of(peer.store_id).and_then(|host| world.store(host)) else {
-            return true;
-        };
-        truth(world, region, peer).is_some_and(|truth| truth <= Truth::Wrong)
-            && store.damaged_peers().iter().all(|it| it.peer_id != peer.id)
-            && log_of(peer).is_some_and(|log| log.last.index >= truncated)
-    })
-}
-
 /// Damages a value in some copies of a region, and leaves one voter right.
 pub(crate) fn inflict(world: &mut World, rng: &mut Rng, region_id: RegionId, kind: Truth) {
-    let Some((leader, Some(region))) = world.leader_of(region_id).map(|(host, it)| (host, it.region)) else {
-        return;
-    };
-    let is_right = |peer: &&PeerIdentity| {
-        peer.role == PeerRole::Voter && truth(world, &region, peer) == Some(Truth::Right)
-    };
-    let mut hosts: Vec<_> =
-        region.peers.iter().filter(is_right).filter_map(|it| world.host_of(it.store_id)).collect();
+    let Some((region, mut hosts)) = find_correct(world, region_id) else { return };
     rng.shuffle(&mut hosts);
-    let has_scrub =
-        |host: &HostId| world.store(*host).is_some_and(|it| it.cluster_version().has(Feature::Scrub));
-    if !has_scrub(&leader) || !hosts.iter().all(has_scrub) {
-        return;
-    }
     for host in hosts.into_iter().skip(1).take(1 + rng.place(2)) {
         let mut rows = rows(world, host, &region);
         rows.retain(|(key, _)| kind == Truth::Unreadable || key.ends_with(IDLE));
-        rng.shuffle(&mut rows);
+        let Some((key, right)) = rows.get(rng.place(rows.len())) else { continue };
         // No two faults make the same wrong value.
         let row = if kind == Truth::Wrong {
             [WRONG, &rng.below(u64::MAX).to_be_bytes()].concat()
         } else {
-            UNREADABLE.to_vec()
+            [UNREADABLE, right].concat()
         };
-        let is_done = rows.first().is_some_and(|(key, _)| world.damage(host, key, &row));
-        world.has_had_wrong_value |= is_done && kind == Truth::Wrong;
+        if world.damage(host, key, &row) {
+            world.note_corrupt(host, &region.range);
+            world.has_had_wrong_value |= kind == Truth::Wrong;
+        }
+    }
+}
+
+/// Makes a value of one replica unreadable, unless that is the last correct one, and proposes an entry that has to read it.
+pub(crate) fn cause_quarantine(world: &mut World, region_id: RegionId, host: HostId) {
+    if let Some((region, hosts)) = find_correct(world, region_id)
+        && hosts.len() > 1
+        && hosts.contains(&host)
+        && let Some((leader, _)) = world.leader_of(region_id)
+        && let Some((key, right)) = rows(world, host, &region).pop()
+        && world.damage(host, &key, &[UNREADABLE, &right].concat())
+    {
+        world.note_corrupt(host, &region.range);
+        world.call(Site::Operator, leader, failing_swap(region_id, key, "never written".into()));
+    }
+}
+
+/// Returns a write that reads a key on every replica, and changes nothing because no key has the `expected` value.
+pub(crate) fn failing_swap(region_id: RegionId, key: Bytes, expected: Bytes) -> CallBody {
+    let swap = CompareAndSwap { key, expected: Some(expected), replacement: None, ttl_seconds: 0 };
+    CallBody::Write(
+        RequestContext { region_id, ..RequestContext::default() },
+        Command::CompareAndSwap(swap).into(),
+    )
+}
+
+/// Returns a region with the machines of its correct voters, if these can repair damage.
+fn find_correct(world: &World, region_id: RegionId) -> Option<(Arc<Region>, Vec<HostId>)> {
+    let census = Census::of(world);
+    let region = census.regions().into_iter().find(|region| region.id == region_id)?;
+    let mut voters = correct_voters(world, &census, &region);
+    voters.retain(|peer| {
+        peer.role == PeerRole::Voter
+            && census.holders(world, &region, peer).iter().all(|it| it.region.range == region.range)
+    });
+    let hosts: Vec<_> = voters.iter().filter_map(|peer| world.host_of(peer.store_id)).collect();
+    let has_scrub =
+        |host: &HostId| world.store(*host).is_some_and(|it| it.cluster_version().has(Feature::Scrub));
+    // Without a flush, a crash could bring back damage that a client has overwritten.
+    let flush = |host: &HostId| world.idle_data(*host).is_some_and(|kv| kv.flush().is_ok());
+    let (leader, _) = world.leader_of(region_id)?;
+    (has_scrub(&leader) && hosts.iter().all(has_scrub) && hosts.iter().all(flush)).then_some((region, hosts))
+}
+
+/// Makes the rows of a region readable again, and restarts the stores that have met the damage.
+pub(super) fn undo(world: &mut World, region: &Region) {
+    for replica in Census::of(world).replicas().filter(|it| share_keys(&it.region, region)) {
+        for (key, row) in rows(world, replica.host, &replica.region) {
+            if let Some(right) = row.strip_prefix(UNREADABLE) {
+                world.damage(replica.host, &key, right);
+            }
+        }
+        if replica.is_reported {
+            world.crash(replica.host, Duration::ZERO);
+        }
     }
 }
 

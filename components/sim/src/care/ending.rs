@@ -1,4 +1,4 @@
-//! The two checks at the end of a run: every region with a whole copy heals, and all operations end.
+//! The two checks at the end of a run: every region heals, and all operations end.
 
 use std::time::Duration;
 
@@ -22,11 +22,11 @@ const QUIET: Duration = Duration::from_secs(2);
 
 const STEP: Duration = Duration::from_millis(250);
 
-/// Ends the lasting faults and orders, and waits for the repairs. Returns false if a region is beyond repair.
-pub(crate) fn heal(scene: &mut Scene) -> Result<bool, Violation> {
+/// Ends the lasting faults and orders, and waits for the repairs.
+pub(crate) fn heal(scene: &mut Scene) -> Result<(), Violation> {
     scene.care.is_healing = true;
     if !scene.plan.has_lasting_effects {
-        return Ok(true);
+        return Ok(());
     }
     scene.plan.end();
     scene.operator.end_upgrade();
@@ -48,12 +48,9 @@ pub(crate) fn heal(scene: &mut Scene) -> Result<bool, Violation> {
     }
     let scrub_every = scene.world.has_had_any_damage().then_some(SCRUB_EVERY_MIN);
     order(scene, &ChangeSettings { voter_count: Some(3), scrub_every, ..ChangeSettings::default() }.into())?;
-    await_quiet(scene, |scene| {
-        scene.care.unhealed(&scene.world).filter(|_| !scene.care.is_beyond_repair(&scene.world))
-    })?;
+    await_quiet(scene, |scene| scene.care.unhealed(&scene.world))?;
     // Comparisons of many regions would leave the placement group no moment in which its peers are equal.
-    order(scene, &ChangeSettings { scrub_every: Some(SCRUB_EVERY_MAX), ..ChangeSettings::default() }.into())?;
-    Ok(!scene.care.is_beyond_repair(&scene.world))
+    order(scene, &ChangeSettings { scrub_every: Some(SCRUB_EVERY_MAX), ..ChangeSettings::default() }.into())
 }
 
 pub(crate) fn end_operations(scene: &mut Scene) -> Result<(), Violation> {

@@ -1,10 +1,14 @@
 //! The watch over the copies of all regions. Twice a second it compares placement's view with the truth on the disks.
 //!
 //! - A region in a dispute keeps its right copies, and no region keeps only peers in quarantine in the place of a readable one.
-//! - After the faults it acts as the manual tells an operator to: it removes the wrong copies of disputes.
+//! - No region loses its last correct replica without a [`Cause`].
+//! - After the faults it acts as the manual tells an operator to: it removes the wrong copies of disputes. Where a cause has left
+//!   no correct replica, it takes the unreadable values back, so that the run can go on with all checks.
 
+pub(crate) mod census;
 pub(crate) mod damage;
 pub(crate) mod ending;
+mod losses;
 mod overlaps;
 
 use std::{collections::BTreeMap, ops::ControlFlow, sync::Arc, time::Duration};
@@ -17,8 +21,14 @@ use placement::{
 use store::Reason;
 use types::{ClusterVersion, Epoch, KeyRange, PeerIdentity, PeerRole, Region, RegionId, RegionRoute};
 
-use self::damage::{Truth, has_whole_copy, truth};
-pub use self::overlaps::{Activity, Overlaps};
+use self::{
+    damage::{Truth, truth},
+    losses::Losses,
+};
+pub use self::{
+    losses::Cause,
+    overlaps::{Activity, Overlaps},
+};
 use crate::{
     checks::Violation,
     world::{Alarm, AnswerBody, Answered, CallBody, CallId, HostId, World, network::Site},
@@ -28,6 +38,9 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The answers in a row that show a dispute, after which no change from before it is under way.
 const DISPUTE_KNOWN_AFTER: u32 = 4;
+
+/// The looks between two attempts to take damage back. The restarted stores need time to recover.
+const UNDO_LOOKS: usize = 40;
 
 #[derive(Default)]
 pub struct Care {
@@ -42,6 +55,7 @@ pub struct Care {
     look_count: usize,
     pub(crate) is_healing: bool,
     pub(crate) overlaps: Overlaps,
+    pub(crate) losses: Losses,
 }
 
 impl Care {
@@ -60,6 +74,12 @@ impl Care {
         (self.regions, self.overlaps, self.operations) = (seen, overlaps, None);
         self.image_counts = world.hosts().map(|host| (host, world.image_count(host))).collect();
         self.look_count += 1;
+        self.losses.look(world, |id| {
+            self.disputes.get(&id).is_some_and(|(_, count)| *count >= DISPUTE_KNOWN_AFTER)
+        })?;
+        if self.is_healing && self.look_count.is_multiple_of(UNDO_LOOKS) {
+            self.losses.lost_regions().for_each(|region| damage::undo(world, region));
+        }
         if !self.is_healing && !regions.is_empty() {
             damage::write_idle_key(world, &regions[self.look_count % regions.len()]);
             world.take_images();
@@ -81,6 +101,7 @@ impl Care {
         let AnswerBody::Placement(Ok(answer)) = answered.body else { return };
         if let Ok(mut operations) = ListOperations::unwrap(answer.clone()) {
             operations.retain(|status| status.state == OperationState::Running);
+            self.losses.on_operations(&operations);
             self.operations = Some(operations);
         } else if let Ok(routes) = ScanRegions::unwrap(answer) {
             let earlier = std::mem::take(&mut self.disputes);
@@ -112,11 +133,6 @@ impl Care {
         flawed.or_else(|| {
             world.hosts().find(is_damaged).map(|host| format!("host {} is down or damaged", host.0))
         })
-    }
-
-    /// Returns whether the faults have left a region no whole copy. That happens when one with unseen damage outlives the others.
-    pub(crate) fn is_beyond_repair(&self, world: &World) -> bool {
-        world.has_had_any_damage() && self.regions.values().any(|(region, _)| !has_whole_copy(world, region))
     }
 
     /// Returns the running operations, unless placement has not answered.
@@ -182,17 +198,9 @@ impl Care {
 /// Returns the newest descriptors that running stores have applied, without those that a newer one has replaced.
 fn newest_regions(world: &World) -> Vec<Arc<Region>> {
     let peers = world.hosts().filter_map(|host| world.store(host)).flat_map(|store| store.regions());
-    let mut all: Vec<_> =
-        peers.filter(|peer| peer.id != RegionId::PLACEMENT).filter_map(|peer| peer.region).collect();
-    all.sort_by_key(|region| std::cmp::Reverse((region.epoch.version, region.epoch.conf_version, region.id)));
-    all.dedup();
-    let mut newest: Vec<Arc<Region>> = Vec::new();
-    for region in all {
-        if newest.iter().all(|other| !other.range.overlaps(&region.range)) {
-            newest.push(region);
-        }
-    }
-    newest
+    census::newest(
+        peers.filter(|peer| peer.id != RegionId::PLACEMENT).filter_map(|peer| peer.region).collect(),
+    )
 }
 
 fn remove_wrong_copy(

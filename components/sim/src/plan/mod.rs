@@ -244,10 +244,7 @@ impl Plan {
         if self.is_over {
             return;
         }
-        // A wrong clock and an older directory need witnesses.
-        if self.mends.values().any(|mend| matches!(mend, Mend::Clock(..)))
-            || world.hosts().any(|host| world.is_on_image(host))
-        {
+        if self.needs_witnesses(world) {
             return self.plan_next(world);
         }
         let kind = self.draw_kind();
@@ -256,6 +253,12 @@ impl Plan {
         *self.by_kind.entry(format!("{kind:?}")).or_default() += 1;
         self.inject(world, operator, kind);
         self.plan_next(world);
+    }
+
+    /// Returns whether a clock is wrong by days, or a directory is old. No further fault may then silence the other stores.
+    pub(crate) fn needs_witnesses(&self, world: &World) -> bool {
+        self.mends.values().any(|mend| matches!(mend, Mend::Clock(..)))
+            || world.hosts().any(|host| world.is_on_image(host))
     }
 
     fn impair_links(&mut self, world: &mut World) {

@@ -39,6 +39,7 @@ pub enum CallBody {
 
 /// The result of a call.
 #[derive(Clone, Debug, PartialEq)]
+#[expect(clippy::large_enum_variant, reason = "few answers exist at a time, and tests match on them")]
 pub enum AnswerBody {
     Written(store::Result<Outcome>),
     Read(store::Result<Answer>),

@@ -4,8 +4,8 @@ use std::{sync::Arc, time::Duration};
 
 use engine::mem::MemDisk;
 use placement::DiskSpace;
-use store::{Account, Unreachable};
-use types::ClusterVersion;
+use store::{Account, Reason, Unreachable};
+use types::{ClusterVersion, KeyRange};
 
 use super::{
     AnswerBody, HostId, Moment, Step, World,
@@ -35,7 +35,10 @@ pub struct Counters {
     pub frames: u64,
     /// Messages of regions with keys, and items about them in lists.
     pub region_messages: u64,
-
+    /// All other messages between stores.
+    pub store_messages: u64,
+    /// The bytes of the entries and chunks that have crossed the network.
+    pub payload_bytes: u64,
     /// Requests that a store's ledger refused, counted at the end of its process.
     pub refusals: u64,
     /// Stores that stopped after a failure of their disk.
@@ -92,6 +95,34 @@ impl World {
             host.disk.set_free_bytes(u64::MAX);
             host.is_disk_full = false;
         }
+        self.hosts().for_each(|id| self.set_resigned(id, false));
+    }
+
+    /// Drains the leaders of a running store, or takes that back.
+    pub(crate) fn set_resigned(&mut self, id: HostId, is_resigned: bool) {
+        if let Some(store) =
+            self.store(id).filter(|it| it.condition().unfitness.has(Reason::Resigned) != is_resigned)
+        {
+            store.set_resigned(is_resigned);
+        }
+    }
+
+    /// Returns whether a machine's store runs, on a disk that has room and its usual speed.
+    pub(crate) fn is_healthy(&self, id: HostId) -> bool {
+        let host = &self.hosts[id.0];
+        self.is_awake(id)
+            && !self.is_on_image(id)
+            && !matches!(host.disk_health, DiskHealth::Slow(_))
+            && host.reads_hang_until <= self.now
+            && self.engines(id).is_some_and(|(_, kv)| kv.free_bytes() > AMPLE_BYTES / 2)
+    }
+
+    /// Returns whether the link between two machines carries all messages in both directions, perhaps with a delay.
+    pub(crate) fn are_connected(&self, one: HostId, other: HostId) -> bool {
+        let (one, other) = (Site::Host(one), Site::Host(other));
+        [(one, other), (other, one)]
+            .into_iter()
+            .all(|(from, to)| !self.network.is_cut(from, to) && !self.network.flaws.has(from, to))
     }
 
     #[must_use]
@@ -265,17 +296,32 @@ impl World {
     /// Overwrites a client's value on a disk with this row, if the disk has the key. Returns whether it has.
     pub fn damage(&mut self, id: HostId, key: &[u8], row: &[u8]) -> bool {
         let key = kv::keys::user_key(key);
-        let Some((_, kv)) = self.engines(id).filter(|_| !self.has_stalled_round()) else { return false };
+        let Some(kv) = self.idle_data(id) else { return false };
         let mut batch = engine::KvBatch::new();
         batch.put(&key, &[row]);
-        // A planned failure of the disk is for the store to meet.
-        let is_failing = self.hosts[id.0].is_disk_failing || self.hosts[id.0].is_disk_full;
-        let is_done = !is_failing
-            && matches!(kv.get(&kv::keys::join(key)), Ok(Some(_)))
+        let is_done = matches!(kv.get(&kv::keys::join(key)), Ok(Some(_)))
             && kv.write(&batch).and_then(|()| kv.flush()).is_ok();
         self.note(format_args!("host {}: a value is damaged: {is_done}", id.0));
-        self.hosts[id.0].has_had_damage |= is_done;
+        if is_done {
+            (self.hosts[id.0].has_had_damage, self.damaged_at) = (true, self.now);
+        }
         is_done
+    }
+
+    /// Returns the data of a store, if the simulator may write to it. A planned failure of the disk is for the store to meet.
+    pub(crate) fn idle_data(&self, id: HostId) -> Option<&dyn engine::KvEngine> {
+        let is_failing = self.hosts[id.0].is_disk_failing || self.hosts[id.0].is_disk_full;
+        self.engines(id).map(|(_, kv)| kv).filter(|_| !is_failing && !self.has_stalled_round())
+    }
+
+    pub(crate) fn note_corrupt(&mut self, id: HostId, range: &KeyRange) {
+        if !self.corrupt_ranges(id).contains(range) {
+            self.hosts[id.0].corrupt_ranges.push(range.clone());
+        }
+    }
+
+    pub(crate) fn corrupt_ranges(&self, id: HostId) -> &[KeyRange] {
+        &self.hosts[id.0].corrupt_ranges
     }
 
     #[must_use]

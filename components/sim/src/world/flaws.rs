@@ -4,7 +4,10 @@ use std::{collections::BTreeMap, time::Duration};
 
 use store::Lane;
 
-use super::{Moment, network::Site};
+use super::{
+    Moment,
+    network::{Delivery, Site},
+};
 
 /// The time after which a connection whose packets vanish is closed, and a new one begins.
 const RECONNECT_AFTER: Duration = Duration::from_secs(4);
@@ -36,23 +39,32 @@ impl Flaws {
         self.busy_until.retain(|(one, other, _), _| (*one, *other) != (from, to));
     }
 
-    /// Returns the moment at which the last byte of a batch leaves, or `None` if the batch is lost.
-    pub(super) fn departure(&mut self, now: Moment, lane: (Site, Site, Lane), bytes: u64) -> Option<Moment> {
-        let Some(flaw) = self.by_link.get(&(lane.0, lane.1)) else { return Some(now) };
+    /// Returns the moment at which the last byte of a batch leaves, or the way in which the batch is lost.
+    pub(super) fn departure(
+        &mut self,
+        now: Moment,
+        lane: (Site, Site, Lane),
+        bytes: u64,
+    ) -> Result<Moment, Delivery> {
+        let Some(flaw) = self.by_link.get(&(lane.0, lane.1)) else { return Ok(now) };
         let busy_until = self.busy_until.entry(lane).or_default();
         match *flaw {
             Flaw::Narrow(rate) => {
                 *busy_until = now.max(*busy_until) + Duration::from_micros(bytes * 1_000_000 / rate);
-                Some(*busy_until)
+                Ok(*busy_until)
             }
-            Flaw::DropsLarge(bytes_max) => {
-                if bytes > bytes_max && *busy_until <= now {
-                    *busy_until = now + RECONNECT_AFTER;
-                }
-                (*busy_until <= now).then_some(now)
+            Flaw::DropsLarge(_) if now < *busy_until => Err(Delivery::Lost),
+            Flaw::DropsLarge(bytes_max) if bytes > bytes_max => {
+                *busy_until = now + RECONNECT_AFTER;
+                Err(Delivery::Blocks { until: *busy_until })
             }
-            Flaw::Stuck(stuck) => (stuck != lane.2).then_some(now),
+            Flaw::Stuck(stuck) if stuck == lane.2 => Err(Delivery::Lost),
+            Flaw::DropsLarge(_) | Flaw::Stuck(_) => Ok(now),
         }
+    }
+
+    pub(super) fn has(&self, from: Site, to: Site) -> bool {
+        self.by_link.contains_key(&(from, to))
     }
 
     /// Returns the lanes from a site that are sending bytes now, with their receivers.

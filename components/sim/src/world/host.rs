@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use engine::mem::{MemCounters, MemDisk};
-use types::{ClusterVersion, StoreId, StoreRecord};
+use types::{ClusterVersion, KeyRange, StoreId, StoreRecord};
 
 use super::{
     CallId, HostId, Moment, Rng,
@@ -56,6 +56,8 @@ pub(crate) struct Host {
     pub(crate) is_disk_full: bool,
     /// True if a value on the disk was ever damaged.
     pub(crate) has_had_damage: bool,
+    /// The ranges of the replicas that were ever corrupt here.
+    pub(crate) corrupt_ranges: Vec<KeyRange>,
     /// The size of a disk that the data can fill.
     pub(crate) capacity_bytes: Option<u64>,
     pub(crate) image: Image,
@@ -118,6 +120,7 @@ impl Host {
             is_disk_failing: false,
             is_disk_full: false,
             has_had_damage: false,
+            corrupt_ranges: Vec::new(),
             capacity_bytes: None,
             image: Image::None,
             image_count: 0,

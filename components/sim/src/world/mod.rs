@@ -104,6 +104,8 @@ pub struct World {
     pub(crate) misstep: Option<String>,
     /// True if a disk has had a value that is wrong and readable. Snapshots may have copied it.
     pub(crate) has_had_wrong_value: bool,
+    /// The last time at which a value was damaged.
+    pub(crate) damaged_at: Moment,
 }
 
 /// The function that opens the log of a machine. It gets the log in memory, which knows the faults of the disk.
@@ -155,6 +157,7 @@ impl World {
             proposed: BTreeSet::new(),
             misstep: None,
             has_had_wrong_value: false,
+            damaged_at: Moment::ZERO,
         }
     }
 
@@ -166,6 +169,19 @@ impl World {
     #[must_use]
     pub fn has_lease_reads(&self) -> bool {
         self.config.has_lease_reads
+    }
+
+    pub(crate) fn memory_limit_bytes(&self) -> u64 {
+        self.config.memory_limit_bytes
+    }
+
+    /// Returns the longest election timeout that a store may have.
+    pub(crate) fn election_timeout_max(&self) -> Duration {
+        ELECTION_TIMEOUTS
+            .into_iter()
+            .filter(|_| self.has_mixed_settings)
+            .max()
+            .unwrap_or(self.config.election_timeout)
     }
 
     /// Puts the machines into zones, from the next start of their stores on.
@@ -296,14 +312,20 @@ impl World {
     pub fn call(&mut self, from: Site, to: HostId, body: CallBody) -> CallId {
         self.last_call = CallId(self.last_call.0 + 1);
         let id = self.last_call;
-        self.trace.line(self.now, format_args!("call {} from {from:?} to {}: {body:?}", id.0, to.0));
+        match (from, &body) {
+            // Printing their filling would take most of the run's time.
+            (Site::Probes, CallBody::Write(context, _)) => {
+                self.note(format_args!("call {} to {} probes r{}", id.0, to.0, context.region_id))
+            }
+            _ => self.note(format_args!("call {} from {from:?} to {}: {body:?}", id.0, to.0)),
+        }
         match self.network.send(self.now, from, Site::Host(to), Lane::Append) {
             // The network never repeats a call, because a broken connection ends it.
             Delivery::Arrives(arrivals) => {
                 let call = Call { id, from, body };
                 self.agenda.add(arrivals[0], Event::Host(to, HostEvent::Call(Box::new(call))));
             }
-            Delivery::Lost | Delivery::Cut => {}
+            Delivery::Lost | Delivery::Blocks { .. } | Delivery::Cut => {}
         }
         id
     }
@@ -523,6 +545,8 @@ impl World {
         self.counters.frames += 1;
         self.counters.region_messages +=
             messages.iter().map(summary::region_item_count).sum::<usize>() as u64;
+        self.counters.store_messages +=
+            messages.iter().filter(|message| summary::region_item_count(message) == 0).count() as u64;
         self.counters.snapshots += messages.iter().filter(|message| is_snapshot_end(message)).count() as u64;
         let generation = self.hosts[target.0].generation;
         let bytes = messages.iter().map(summary::size_bytes).sum::<usize>() as u64;
@@ -532,6 +556,7 @@ impl World {
             messages.iter().filter(is_chunk).map(summary::size_bytes).sum::<usize>() as u64;
         match self.network.send_bytes(self.now, (Site::Host(id), Site::Host(target), lane), bytes) {
             Delivery::Arrives(arrivals) => {
+                self.counters.payload_bytes += bytes - (summary::HEAD_BYTES * messages.len()) as u64;
                 for at in arrivals {
                     let event = HostEvent::Frame {
                         generation,
@@ -542,12 +567,21 @@ impl World {
                 }
             }
             Delivery::Lost => {}
+            Delivery::Blocks { until } => self.block_lane(id, to, lane, until),
             // Keep-alives notice a cut link after a while. For the simulation it suffices that one frame in many does.
             Delivery::Cut if self.rng.happens(20) => {
                 self.tell_unreachable(id, to, Unreachable::Broken, Duration::from_secs(2));
             }
             Delivery::Cut => {}
         }
+    }
+
+    /// Shows a sender what the transport would: the socket's buffer takes the first bytes, and later the pings time out.
+    fn block_lane(&mut self, id: HostId, store: StoreId, lane: Lane, until: Moment) {
+        let Host { process: Some(process), generation, .. } = &self.hosts[id.0] else { return };
+        process.wire.progress.lock().insert((store, lane), self.now.0);
+        let event = HostEvent::Unreachable { generation: *generation, store, how: Unreachable::Broken };
+        self.agenda.add(until, Event::Host(id, event));
     }
 
     fn tell_unreachable(&mut self, id: HostId, store: StoreId, how: Unreachable, at_last: Duration) {

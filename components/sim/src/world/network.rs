@@ -28,6 +28,8 @@ pub enum Site {
     Backup,
     /// The machine of the transactions' clients.
     Txns,
+    /// The machine that probes regions during an outage.
+    Probes,
 }
 
 /// The delivery of a batch of messages.
@@ -37,6 +39,8 @@ pub enum Delivery {
     Arrives(Vec<Moment>),
     /// The batch is lost without notice.
     Lost,
+    /// The batch is lost, and so are those behind it until the connection breaks. A new connection follows at once.
+    Blocks { until: Moment },
     /// The link is cut.
     Cut,
 }
@@ -65,6 +69,7 @@ pub struct Network {
     rng: Rng,
     rates: Rates,
     is_calm: bool,
+    are_clients_cut_off: bool,
     cuts: BTreeSet<(Site, Site)>,
     /// The delay that a link adds to every batch.
     slow: BTreeMap<(Site, Site), Duration>,
@@ -103,6 +108,7 @@ impl Network {
             rng,
             rates,
             is_calm: false,
+            are_clients_cut_off: false,
             cuts: BTreeSet::new(),
             slow: BTreeMap::new(),
             flaws: Flaws::default(),
@@ -127,6 +133,11 @@ impl Network {
         self.cuts.insert((from, to));
     }
 
+    /// Cuts all links but those between stores, or restores them.
+    pub(crate) fn set_clients_cut_off(&mut self, are_cut_off: bool) {
+        self.are_clients_cut_off = are_cut_off;
+    }
+
     /// Delays every batch in one direction of a link.
     pub fn slow_down(&mut self, from: Site, to: Site, delay: Duration) {
         self.slow.insert((from, to), delay);
@@ -147,6 +158,7 @@ impl Network {
     #[must_use]
     pub fn is_cut(&self, from: Site, to: Site) -> bool {
         self.cuts.contains(&(from, to))
+            || (self.are_clients_cut_off && !matches!((from, to), (Site::Host(_), Site::Host(_))))
     }
 
     /// Decides the delivery of a small batch that is sent now.
@@ -163,7 +175,10 @@ impl Network {
         if self.is_cut(from, to) {
             return Delivery::Cut;
         }
-        let Some(now) = self.flaws.departure(now, (from, to, lane), bytes) else { return Delivery::Lost };
+        let now = match self.flaws.departure(now, (from, to, lane), bytes) {
+            Ok(departure) => departure,
+            Err(loss) => return loss,
+        };
         if !self.is_calm && self.rng.happens(self.rates.loss_permille) {
             return Delivery::Lost;
         }
@@ -213,7 +228,7 @@ mod tests {
     fn first(delivery: &Delivery) -> Moment {
         match delivery {
             Delivery::Arrives(moments) => moments[0],
-            Delivery::Lost | Delivery::Cut => panic!("the message was to arrive"),
+            Delivery::Lost | Delivery::Blocks { .. } | Delivery::Cut => panic!("the message was to arrive"),
         }
     }
 
@@ -257,6 +272,20 @@ mod tests {
                 .iter()
                 .all(|delivery| matches!(delivery, Delivery::Arrives(moments) if moments.len() == 1))
         );
+    }
+
+    #[test]
+    fn a_lane_behind_a_large_batch_reconnects_and_carries_small_ones() {
+        let mut network = network(0, 0, 0);
+        network.impair(ONE, TWO, Flaw::DropsLarge(100));
+        let mut send = |at, lane, bytes| network.send_bytes(at, (ONE, TWO, lane), bytes);
+        let Delivery::Blocks { until } = send(Moment::ZERO, Lane::Append, 101) else {
+            panic!("it is too large")
+        };
+        assert_eq!(send(Moment(1), Lane::Append, 1), Delivery::Lost);
+        assert!(matches!(send(Moment(1), Lane::Liveness, 1), Delivery::Arrives(_)));
+        assert!(matches!(send(until, Lane::Append, 100), Delivery::Arrives(_)));
+        assert!(matches!(send(until, Lane::Append, 101), Delivery::Blocks { .. }));
     }
 
     #[test]

@@ -6,6 +6,9 @@ use raft::MessageBody;
 use store::{RaftEnvelope, SleepMessage, SnapshotMessage, SnapshotStatus, StoreMessage, SupportMessage};
 use types::RegionId;
 
+/// The rough size of a message or an entry without its payload.
+pub(super) const HEAD_BYTES: usize = 32;
+
 /// Prints a batch of messages in enough detail to follow a run, and to notice a difference between two runs.
 pub(super) struct Summary<'a>(pub(super) &'a [StoreMessage]);
 
@@ -87,7 +90,6 @@ fn snapshot(f: &mut fmt::Formatter<'_>, message: &SnapshotMessage) -> fmt::Resul
 
 /// Returns the rough size of a message on the wire.
 pub(super) fn size_bytes(message: &StoreMessage) -> usize {
-    const HEAD_BYTES: usize = 32;
     if let StoreMessage::Raft(envelope) = message
         && let MessageBody::Append { entries, .. } = &envelope.message.body
     {

@@ -9,6 +9,7 @@ mod half_broken;
 mod links;
 mod load;
 mod merges;
+mod outages;
 mod recovery;
 mod repair;
 mod session_reads;

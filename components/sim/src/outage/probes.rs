@@ -1,0 +1,147 @@
+//! The probes that show whether a region serves: a large write, and then a read, at its leader.
+//!
+//! The write is a compare-and-swap that fails, so that it fills logs and links, and leaves the data as it is.
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use placement::AllocateTimestamps;
+use store::RequestContext;
+use types::{Query, Region, RegionId};
+
+use super::Figures;
+use crate::{
+    care::damage::failing_swap,
+    checks::{self, Violation},
+    world::{AnswerBody, Answered, CallBody, CallId, Moment, World, network::Site},
+};
+
+/// The longest downtime of a region with a healthy majority, in election timeouts and beside these: 10 s by default.
+const DOWNTIME_TIMEOUTS: u32 = 10;
+const DOWNTIME_BASE: Duration = Duration::from_secs(4);
+
+/// The least time between two probes of a region.
+const INTERVAL: Duration = Duration::from_millis(400);
+
+/// The most regions that wait for a probe to succeed. The others get their turn later.
+const WAITING_MAX: usize = 8;
+
+/// The size of a large write, and the part of a store's memory that it may take.
+const WRITE_BYTES_MAX: u64 = 64 << 10;
+const WRITES_PER_MEMORY: u64 = 32;
+
+/// The bytes of a packet that passes a link with a wrong MTU, and the least bytes of a frame that does.
+const PACKET_BYTES: u64 = 1_400;
+const SMALL_BYTES_MIN: u64 = 256;
+
+pub(super) struct Probes {
+    filling: Bytes,
+    regions: BTreeMap<RegionId, Probed>,
+    /// The open calls, each with the beginning of its probe.
+    calls: BTreeMap<CallId, (RegionId, Moment)>,
+    pub(super) figures: Figures,
+}
+
+struct Probed {
+    region: Arc<Region>,
+    asked_at: Moment,
+    /// The beginning of the last probe that has succeeded.
+    served_at: Option<Moment>,
+    /// The first attempt since that success.
+    waits_since: Option<Moment>,
+}
+
+impl Probes {
+    pub(super) fn new(world: &World, are_large: bool) -> Probes {
+        let bytes = if are_large { large_bytes(world) } else { small_bytes_max(world) };
+        Probes {
+            filling: (0..bytes).map(|_| b'p').collect(),
+            regions: BTreeMap::new(),
+            calls: BTreeMap::new(),
+            figures: Figures { outage_count: 1, ..Figures::default() },
+        }
+    }
+
+    /// Sets the regions that have to serve.
+    pub(super) fn demand(&mut self, regions: Vec<Arc<Region>>) {
+        let mut earlier = std::mem::take(&mut self.regions);
+        let keep = |region: Arc<Region>| match earlier.remove(&region.id) {
+            Some(known) => (region.id, Probed { region, ..known }),
+            None => {
+                (region.id, Probed { region, asked_at: Moment::ZERO, served_at: None, waits_since: None })
+            }
+        };
+        self.regions = regions.into_iter().map(keep).collect();
+    }
+
+    pub(super) fn served_at(&self, region_id: RegionId) -> Option<Moment> {
+        self.regions.get(&region_id)?.served_at
+    }
+
+    /// Returns whether `end` has passed, every region has served, and none has been waiting since before `end`.
+    pub(super) fn have_ended(&self, now: Moment, end: Moment) -> bool {
+        now >= end
+            && self
+                .regions
+                .values()
+                .all(|it| it.served_at.is_some() && it.waits_since.is_none_or(|at| at >= end))
+    }
+
+    /// Takes answers, checks the downtimes, and sends the next probe.
+    pub(super) fn step(&mut self, world: &mut World, answers: Vec<Answered>) -> Result<(), Violation> {
+        answers.iter().for_each(|answered| self.on_answer(world, answered));
+        let (now, within) = (world.now(), DOWNTIME_BASE + DOWNTIME_TIMEOUTS * world.election_timeout_max());
+        let waits = || self.regions.iter().filter_map(|(id, it)| Some((now.since(it.waits_since?), *id)));
+        if let Some((downtime, region_id)) = waits().max() {
+            self.figures.downtime_max = self.figures.downtime_max.max(downtime);
+            if downtime > within {
+                return Err(Violation::Unavailable { region_id, within, statuses: checks::show(world) });
+            }
+        }
+        let has_room = waits().count() < WAITING_MAX;
+        let due = self
+            .regions
+            .values_mut()
+            .filter(|it| now.since(it.asked_at) >= INTERVAL && (has_room || it.waits_since.is_some()));
+        let Some(probed) = due.min_by_key(|it| (it.waits_since.is_none(), it.asked_at)) else {
+            return Ok(());
+        };
+        (probed.asked_at, probed.waits_since) = (now, probed.waits_since.or(Some(now)));
+        let region_id = probed.region.id;
+        if let Some((host, _)) = world.leader_of(region_id) {
+            let body = match region_id == RegionId::PLACEMENT {
+                true => CallBody::Placement(AllocateTimestamps { count: 1 }.into()),
+                false => failing_swap(region_id, key_in(&probed.region), self.filling.clone()),
+            };
+            self.calls.insert(world.call(Site::Probes, host, body), (region_id, now));
+        }
+        Ok(())
+    }
+
+    fn on_answer(&mut self, world: &mut World, answered: &Answered) {
+        let Some((region_id, began)) = self.calls.remove(&answered.id) else { return };
+        let Some(probed) = self.regions.get_mut(&region_id) else { return };
+        if matches!(answered.body, AnswerBody::Written(Ok(_))) {
+            let context = RequestContext { region_id, ..RequestContext::default() };
+            let read = CallBody::Read(context, Query::Get { key: key_in(&probed.region) });
+            self.calls.insert(world.call(Site::Probes, answered.from, read), (region_id, began));
+        } else if matches!(answered.body, AnswerBody::Read(Ok(_)) | AnswerBody::Placement(Ok(_))) {
+            (probed.served_at, probed.waits_since) = (probed.served_at.max(Some(began)), None);
+            self.figures.probe_count += 1;
+        }
+    }
+}
+
+/// Returns the size of the largest frame that passes a link which drops the writes of probes.
+pub(super) fn small_bytes_max(world: &World) -> u64 {
+    large_bytes(world).min(PACKET_BYTES)
+}
+
+fn large_bytes(world: &World) -> u64 {
+    (world.memory_limit_bytes() / WRITES_PER_MEMORY).clamp(SMALL_BYTES_MIN, WRITE_BYTES_MAX)
+}
+
+/// Returns a key of a region that never has a value.
+fn key_in(region: &Region) -> Bytes {
+    [&region.range.start_key[..], b"\0"].concat().into()
+}
