@@ -10,6 +10,8 @@ use parking_lot::Mutex;
 use rocksdb::ErrorKind;
 use rustix::io::Errno;
 
+use crate::rocks::RocksError;
+
 /// The health of an engine. After a failed write or sync the engine is poisoned, because the state of the disk is
 /// unknown.
 #[derive(Default)]
@@ -64,12 +66,12 @@ impl Health {
 
 /// A failure as a library reports it.
 pub(crate) enum Failure {
-    Rocks(rocksdb::Error),
+    Rocks(RocksError),
     System(io::Error),
 }
 
-impl From<rocksdb::Error> for Failure {
-    fn from(error: rocksdb::Error) -> Failure {
+impl From<RocksError> for Failure {
+    fn from(error: RocksError) -> Failure {
         Failure::Rocks(error)
     }
 }
@@ -86,17 +88,11 @@ pub(crate) fn of(action: DiskAction, failure: impl Into<Failure>) -> Error {
         Failure::System(error) if error.kind() == io::ErrorKind::StorageFull => Error::DiskFull { action },
         Failure::System(error) if is_too_many_files(&error) => Error::TooManyFiles { action },
         Failure::System(error) => io_error(action, error.to_string()),
-        Failure::Rocks(error) if error.as_ref().contains("No space left on device") => {
-            Error::DiskFull { action }
-        }
+        Failure::Rocks(error) if error.is_disk_full() => Error::DiskFull { action },
         // This must come before the check of the kind: RocksDB may report a file that it could not open as damaged.
-        Failure::Rocks(error) if error.as_ref().contains("Too many open files") => {
-            Error::TooManyFiles { action }
-        }
-        Failure::Rocks(error) if error.kind() == ErrorKind::Corruption => {
-            corruption(action, error.into_string())
-        }
-        Failure::Rocks(error) => io_error(action, error.into_string()),
+        Failure::Rocks(error) if error.text.contains("Too many open files") => Error::TooManyFiles { action },
+        Failure::Rocks(error) if error.kind == ErrorKind::Corruption => corruption(action, error.text),
+        Failure::Rocks(error) => io_error(action, error.text),
     }
 }
 

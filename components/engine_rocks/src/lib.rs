@@ -39,7 +39,10 @@ mod folder;
 mod kv;
 mod log;
 mod options;
+mod rocks;
 mod salvage;
+#[cfg(test)]
+mod tests;
 
 pub use kv::RocksKv;
 pub use log::RocksLog;

@@ -12,7 +12,7 @@ use engine::{
     StoreIdent, Written,
 };
 use parking_lot::Mutex;
-use rocksdb::{DB, DBRawIterator, FlushOptions, ReadOptions, WriteBatch, WriteOptions};
+use rocksdb::{ReadOptions, WriteBatch, WriteOptions};
 use types::{Chain, Entry, Index, LogPosition, RegionId};
 
 use crate::{
@@ -21,6 +21,7 @@ use crate::{
     error::{self, Health},
     files::{self, Files, LogFile},
     folder::{self, FolderLock},
+    rocks::{Db, Rows},
 };
 
 /// The least number of entries for which one range deletion removes a prefix or a whole log. Fewer entries are deleted
@@ -49,7 +50,7 @@ const MEMTABLE_FEW_BYTES: u64 = 1 << 20;
 /// # Caveats
 /// Prefixes are removed by the number of their entries alone, because their bytes are not known without a read.
 pub struct RocksLog {
-    db: DB,
+    db: Db,
     files: Files,
     log_file: Mutex<LogFile>,
     health: Health,
@@ -127,8 +128,10 @@ impl RocksLog {
         let loss = self.log_file.lock().find_loss(&self.files);
         if loss.is_some() {
             // The memtable has all writes of the lost file. Only one with a row is flushed, and no row has this key.
-            self.health.keep(DiskAction::Write, self.db.delete_opt([], &self.synced))?;
-            self.health.keep(DiskAction::Flush, self.db.flush())?;
+            let mut rows = WriteBatch::default();
+            rows.delete([]);
+            self.health.keep(DiskAction::Write, self.db.write_rows(rows, &self.synced))?;
+            self.health.keep(DiskAction::Flush, self.db.flush_memtable())?;
             *self.log_file.lock() = LogFile::of(&self.files)?;
             *writer = Writer::default();
         }
@@ -181,7 +184,7 @@ impl RocksLog {
                 rows.delete_range(&codec::entry_key(region, Index(0))[..], &end[..]);
                 return Ok(());
             }
-            stored.next();
+            stored.step_forward();
         }
         stored.status().map_err(|failure| of_region(region, error::of(DiskAction::Read, failure)))?;
         keys.iter().for_each(|key| rows.delete(key));
@@ -196,24 +199,22 @@ impl RocksLog {
     /// file.
     fn change_memtable(&self, writer: &mut Writer) -> Result<()> {
         if writer.has_unsynced {
-            self.health.keep(DiskAction::Write, self.db.flush_wal(true))?;
+            self.health.keep(DiskAction::Write, self.db.sync_wal())?;
             self.files.note_synced(self.db.latest_sequence_number());
         }
-        let mut options = FlushOptions::default();
-        options.set_wait(false);
-        self.health.keep(DiskAction::Flush, self.db.flush_opt(&options))?;
+        self.health.keep(DiskAction::Flush, self.db.begin_flush())?;
         *writer = Writer::default();
         Ok(())
     }
 
     /// Returns an iterator over a region's entry rows.
-    fn entries_from(&self, region: RegionId, first_index: Index, last_index: Index) -> DBRawIterator<'_> {
+    fn entries_from(&self, region: RegionId, first_index: Index, last_index: Index) -> Rows<'_> {
         let mut options = ReadOptions::default();
         options.set_iterate_lower_bound(codec::entry_key(region, first_index));
         options.set_iterate_upper_bound(codec::behind_entry_key(region, last_index));
         // Entries are read once, by a slow follower or at the start, and should not displace other data from the cache.
         options.fill_cache(false);
-        self.db.raw_iterator_opt(options)
+        self.db.rows(options)
     }
 
     /// Calls `visit` with the key and value of every row whose key begins with `kind`.
@@ -223,21 +224,24 @@ impl RocksLog {
         rows.seek_to_first();
         while let Some((key, value)) = rows.item() {
             visit(key, value)?;
-            rows.next();
+            rows.step_forward();
         }
         rows.status().map_err(|failure| error::of(DiskAction::Read, failure))
     }
 
-    fn rows_of(&self, kind: u8) -> DBRawIterator<'_> {
+    fn rows_of(&self, kind: u8) -> Rows<'_> {
         let mut options = ReadOptions::default();
         options.set_iterate_lower_bound([kind]);
         options.set_iterate_upper_bound([kind + 1]);
-        self.db.raw_iterator_opt(options)
+        self.db.rows(options)
     }
 
     fn get<T>(&self, key: &[u8], decode: impl FnOnce(&[u8]) -> Result<T>) -> Result<Option<T>> {
         self.health.check()?;
-        let row = self.db.get_pinned(key).map_err(|failure| error::of(DiskAction::Read, failure))?;
+        let row = self
+            .db
+            .read_value(key, &ReadOptions::default())
+            .map_err(|failure| error::of(DiskAction::Read, failure))?;
         row.map(|row| decode(&row)).transpose()
     }
 
@@ -257,7 +261,7 @@ impl LogEngine for RocksLog {
         let mut writer = self.writer.lock();
         if rows.is_empty() {
             if is_synced && writer.has_unsynced {
-                self.health.keep(DiskAction::Write, self.db.flush_wal(true))?;
+                self.health.keep(DiskAction::Write, self.db.sync_wal())?;
                 self.files.note_synced(self.db.latest_sequence_number());
                 writer.has_unsynced = false;
             }
@@ -266,7 +270,7 @@ impl LogEngine for RocksLog {
         rows.put_log_data(files::END_MARK);
         self.log_file.lock().before_write(&self.files, rows.size_in_bytes());
         let options = if is_synced { &self.synced } else { &self.unsynced };
-        self.health.keep(DiskAction::Write, self.db.write_opt(rows, options))?;
+        self.health.keep(DiskAction::Write, self.db.write_rows(rows, options))?;
         if is_synced {
             self.files.note_synced(self.db.latest_sequence_number());
         }
@@ -293,7 +297,7 @@ impl LogEngine for RocksLog {
         let mut next = rows.item().map(decode).transpose()?;
         let previous = match next.take_if(|entry| entry.index < first_index) {
             Some(entry) => {
-                rows.next();
+                rows.step_forward();
                 next = rows.item().map(decode).transpose()?;
                 Some(entry.chain)
             }
@@ -304,7 +308,7 @@ impl LogEngine for RocksLog {
             if run.push(entry)?.is_break() {
                 break;
             }
-            rows.next();
+            rows.step_forward();
             next = rows.item().map(decode).transpose()?;
         }
         rows.status().map_err(|failure| of_region(region, error::of(DiskAction::Read, failure)))?;
@@ -327,7 +331,7 @@ impl LogEngine for RocksLog {
         let mut rows = self.rows_of(ENTRY);
         let mut positions = Vec::with_capacity(regions.len());
         for region in regions {
-            rows.seek_for_prev(codec::behind_entry_key(*region, Index(u64::MAX)));
+            rows.seek_for_prev(&codec::behind_entry_key(*region, Index(u64::MAX)));
             let last = rows.item().filter(|(key, _)| key[1..9] == region.0.to_be_bytes());
             let last = last.map(|(key, value)| codec::decode_entry(*region, key, value)).transpose()?;
             positions.push(last.map(|entry| entry.position()));

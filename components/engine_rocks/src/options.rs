@@ -1,9 +1,9 @@
 //! The options of both databases.
 
 use engine::{DiskAction, Result};
-use rocksdb::{BlockBasedIndexType, BlockBasedOptions, Cache, DBCompressionType, DBRecoveryMode, Env};
+use rocksdb::{BlockBasedIndexType, BlockBasedOptions, Cache, DBCompressionType, DBRecoveryMode};
 
-use crate::error;
+use crate::{error, rocks};
 
 /// A cache for blocks that were read from disk. Clones share its memory.
 #[derive(Clone)]
@@ -99,6 +99,11 @@ impl Options {
         COMPACTION_TABLES_MAX * self.table_bytes
     }
 
+    /// Returns the largest target size of the KV's base level.
+    pub(crate) fn base_level_bytes(&self) -> u64 {
+        8 * self.table_bytes
+    }
+
     /// Returns the options of the log.
     pub(crate) fn log(&self) -> Result<rocksdb::Options> {
         // The search for a row's place in the memtable begins at the last row with the same nine bytes (kind and
@@ -138,7 +143,7 @@ impl Options {
         options.set_blob_gc_force_threshold(1.0);
         // Without it, a compaction waits for the disk for each value that it moves.
         options.set_blob_compaction_readahead_size(128 << 10);
-        options.get_options_from_string(&self.variant).map_err(|failure| error::of(DiskAction::Open, failure))
+        rocks::parse_options(options, &self.variant).map_err(|failure| error::of(DiskAction::Open, failure))
     }
 
     /// Returns the options for a second reader of the KV's files, which shares no cache with the engine.
@@ -168,7 +173,7 @@ impl Options {
         )?;
         // A compaction of level 0 rewrites the whole next level, so it should bring about as many bytes.
         options.set_level_zero_file_num_compaction_trigger(8);
-        options.set_max_bytes_for_level_base(8 * self.table_bytes);
+        options.set_max_bytes_for_level_base(self.base_level_bytes());
         // The throttle slows writes long before RocksDB does. Each snapshot that is under way then adds three small files.
         options.set_level_zero_slowdown_writes_trigger(96);
         options.set_level_zero_stop_writes_trigger(128);
@@ -196,11 +201,9 @@ impl Options {
         let text = format!(
             "allow_fallocate=false;max_background_flushes=1;max_background_compactions={compaction_count};{extra}"
         );
-        let mut options = rocksdb::Options::default().get_options_from_string(text).map_err(failed)?;
+        let mut options = rocks::parse_options(rocksdb::Options::default(), &text).map_err(failed)?;
         // The threads belong to the process. With one for each job of both engines, the log never waits for the KV's.
-        let mut threads = Env::new().map_err(failed)?;
-        threads.set_high_priority_background_threads(2);
-        threads.set_low_priority_background_threads(i32::from(self.compaction_thread_count) + 1);
+        rocks::size_thread_pools(2, i32::from(self.compaction_thread_count) + 1).map_err(failed)?;
         options.create_if_missing(true);
         options.set_max_open_files(self.open_files_max.into());
         options.set_target_file_size_base(self.table_bytes);

@@ -12,6 +12,8 @@ use engine::{KvBatch, KvEngine};
 use engine_rocks::{BlockCache, Options, RocksKv, Salvage, Suspects};
 use rocksdb::{CompactOptions, DB};
 
+use crate::deletions::eventually;
+
 const KEY_COUNT: u32 = 3_000;
 
 /// The levels of the tables, the oldest first.
@@ -143,6 +145,43 @@ fn a_bad_blob_costs_its_key() {
     let files = fs::read_dir(folder.path()).unwrap().map(|file| file.unwrap().path());
     flip(&files.filter(|path| path.extension().is_some_and(|ending| ending == "blob")).max().unwrap(), 50);
     assert_eq!(salvage(folder.path(), pairs), 1);
+}
+
+#[test]
+fn no_table_refers_to_a_bad_blob_that_a_newer_write_hides() {
+    // Key 2 is deleted further up, and key 12 is replaced.
+    for (number, has_bad_table) in [(2, false), (12, false), (12, true)] {
+        let (folder, mut suspects) = (tempfile::tempdir().unwrap(), Suspects::default());
+        let (path, (pairs, tables)) = (folder.path(), fill(folder.path(), true));
+        let files = fs::read_dir(path).unwrap().map(|file| file.unwrap().path());
+        let oldest = files.filter(|path| path.extension().is_some_and(|it| it == "blob")).min().unwrap();
+        let mut bytes = fs::read(&oldest).unwrap();
+        let at = bytes.windows(6).position(|it| it == key(number)).unwrap();
+        bytes[at + 10] ^= 4;
+        fs::write(&oldest, bytes).unwrap();
+        if has_bad_table {
+            suspects.add(path, &format!("Corruption: in {}", tables[3].display()));
+        }
+        // The collection compacts the table that refers to the oldest file, without those above it.
+        let collect = || {
+            let forced = ";enable_blob_files=true;blob_garbage_collection_age_cutoff=0.5;\
+                          blob_garbage_collection_force_threshold=0";
+            RocksKv::open(path, &Options { variant: options().variant + forced, ..options() }).unwrap()
+        };
+        let kv = collect();
+        eventually("the failed compaction to be reported", || kv.inspect().is_err());
+        suspects.add(path, &kv.inspect().unwrap_err().to_string());
+        drop(kv);
+
+        let mut salvage = Salvage::open(path, &options(), suspects).unwrap();
+        assert!(salvage.find_gaps(&[]).unwrap().is_empty());
+        salvage.finish().unwrap();
+        let kv = collect();
+        eventually("the collection of the file", || kv.inspect().map(|_| !oldest.exists()).unwrap());
+        for key in (0..KEY_COUNT).map(key) {
+            assert_eq!(kv.get(&key).unwrap().as_deref(), pairs.get(&key).map(Vec::as_slice));
+        }
+    }
 }
 
 #[test]

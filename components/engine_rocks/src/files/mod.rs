@@ -21,17 +21,17 @@ use std::{
 use engine::{DiskAction, Result, Written};
 use parking_lot::Mutex;
 use rocksdb::{
-    DB, properties,
+    properties,
     statistics::{StatsLevel, Ticker},
 };
 
 pub(crate) use self::{
     mend::{END_MARK, drop_tables},
-    room::property,
+    room::{CompactionRoom, base_level},
     synced::SyncedFile,
 };
-use self::{room::CompactionRoom, sequence::Reach, watch::Appended};
-use crate::{Options, error, folder};
+use self::{sequence::Reach, watch::Appended};
+use crate::{Options, error, folder, rocks::Db};
 
 /// The files of an open database.
 pub(crate) struct Files {
@@ -39,7 +39,6 @@ pub(crate) struct Files {
     synced: Option<Mutex<SyncedFile>>,
     manifest: Mutex<Appended>,
     room: Mutex<CompactionRoom>,
-    is_compacting: Mutex<bool>,
     /// They share the counters of the database.
     options: rocksdb::Options,
 }
@@ -58,7 +57,7 @@ impl Files {
         rocks: &rocksdb::Options,
         options: &Options,
         compaction_count: u8,
-    ) -> Result<(DB, Files)> {
+    ) -> Result<(Db, Files)> {
         let failed = |failure: io::Error| error::of(DiskAction::Open, failure);
         let synced_path = options.has_synced_file.then(|| SyncedFile::path_for(path));
         let mut rocks = rocks.clone();
@@ -71,7 +70,6 @@ impl Files {
             synced: synced.transpose().map_err(failed)?.map(Mutex::new),
             manifest: Mutex::new(mend::manifest_of(path).and_then(Appended::open).map_err(failed)?),
             room: Mutex::new(CompactionRoom::new(options.compaction_bytes_max(), compaction_count)),
-            is_compacting: Mutex::new(false),
             options: rocks,
         };
         files.allow_compactions(&db);
@@ -103,9 +101,9 @@ impl Files {
         drop(self.manifest.lock().follow_manifest(&self.path));
     }
 
-    /// Fails if a file is lost for good. Otherwise returns the loss that it has made up for, if there was one. A file that cannot
-    /// be looked at counts as sound.
-    pub(crate) fn inspect(&self, db: &DB) -> Result<Option<String>> {
+    /// Fails if a file is lost for good, or if a failed flush or compaction has stopped the database. Otherwise returns the loss
+    /// that it has made up for, if there was one. A file that cannot be looked at counts as sound.
+    pub(crate) fn inspect(&self, db: &Db) -> Result<Option<String>> {
         let find_loss = || {
             let manifest = self.manifest.lock().follow_manifest(&self.path).ok().flatten();
             manifest
@@ -116,24 +114,29 @@ impl Files {
         if let Some(loss) = find_loss().filter(|loss| find_loss().as_ref() == Some(loss)) {
             return Err(error::while_opening(error::corruption(DiskAction::Read, loss)));
         }
+        // RocksDB resumes by itself when a full disk has room again.
+        if let Some(failure) = db.check_background().err().filter(|failure| !failure.is_disk_full()) {
+            return Err(error::of(DiskAction::Write, failure));
+        }
         self.allow_compactions(db);
         Ok(self.synced.as_ref().and_then(|synced| synced.lock().restore().ok()?.map(watch::lost)))
     }
 
-    pub(crate) fn compaction_room_bytes(&self, db: &DB) -> u64 {
+    pub(crate) fn compaction_room_bytes(&self, db: &Db) -> u64 {
         let mut room = self.room.lock();
         room.bytes(db, &self.path) + room.collection_bytes(db)
     }
 
-    /// Lets compactions begin if the device has room for one beside a flush, and stops new ones otherwise.
-    fn allow_compactions(&self, db: &DB) {
-        let has_room =
-            folder::free_bytes(&self.path) > self.room.lock().bytes(db, &self.path) + memtable_bytes(db);
-        let mut is_compacting = self.is_compacting.lock();
-        let option = [("disable_auto_compactions", if has_room { "false" } else { "true" })];
-        if has_room != *is_compacting && db.set_options(&option).is_ok() {
-            *is_compacting = has_room;
-        }
+    /// Returns the free bytes that the next flush leaves.
+    pub(crate) fn spare_bytes(&self, db: &Db) -> u64 {
+        folder::free_bytes(&self.path).saturating_sub(memtable_bytes(db))
+    }
+
+    /// Lets compactions begin if the device has room for one beside a flush, and stops new ones otherwise. Returns whether it has.
+    pub(crate) fn allow_compactions(&self, db: &Db) -> bool {
+        let has_room = self.spare_bytes(db) > self.room.lock().bytes(db, &self.path);
+        db.want_options(&[("disable_auto_compactions", if has_room { "false" } else { "true" })]);
+        has_room
     }
 }
 
@@ -162,31 +165,31 @@ impl LogFile {
 }
 
 /// Checks the files of a locked folder, and opens its database. No compaction begins by itself.
-pub(crate) fn open_checked(path: &Path, rocks: &rocksdb::Options, options: &Options) -> Result<DB> {
+pub(crate) fn open_checked(path: &Path, rocks: &rocksdb::Options, options: &Options) -> Result<Db> {
     let open = || {
         folder::check_current(path)?;
         let reach = mend::mend_folder(path)?;
         if options.has_synced_file {
             check_reach(path, reach, &SyncedFile::path_for(path))?;
         }
-        DB::open(rocks, path).map_err(|failure| error::of(DiskAction::Open, failure))
+        Db::open_writable(rocks, path).map_err(|failure| error::of(DiskAction::Open, failure))
     };
     open().map_err(error::while_opening)
 }
 
 /// Returns the bytes of all memtables, which bound what their flushes write.
-pub(crate) fn memtable_bytes(db: &DB) -> u64 {
-    property(db, properties::CUR_SIZE_ALL_MEM_TABLES)
+pub(crate) fn memtable_bytes(db: &Db) -> u64 {
+    db.property(properties::CUR_SIZE_ALL_MEM_TABLES)
 }
 
 /// Returns the bytes of the blob files in use.
-pub(crate) fn blob_bytes(db: &DB) -> u64 {
-    property(db, "rocksdb.live-blob-file-size")
+pub(crate) fn blob_bytes(db: &Db) -> u64 {
+    db.property("rocksdb.live-blob-file-size")
 }
 
 /// Returns the bytes that compactions have to rewrite until no level is above its size.
-pub(crate) fn pending_compaction_bytes(db: &DB) -> u64 {
-    property(db, properties::ESTIMATE_PENDING_COMPACTION_BYTES)
+pub(crate) fn pending_compaction_bytes(db: &Db) -> u64 {
+    db.property(properties::ESTIMATE_PENDING_COMPACTION_BYTES)
 }
 
 /// Fails if the files of a folder reach less far than the note beside it says.

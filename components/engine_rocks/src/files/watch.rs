@@ -8,10 +8,10 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use rocksdb::{DB, properties};
+use rocksdb::properties;
 
 use super::mend::manifest_of;
-use crate::folder;
+use crate::{folder, rocks::Db};
 
 /// The bytes at the end of a file that are compared. An emptied file reads as zeros there after its next write.
 const TAIL_LEN: u64 = 64;
@@ -84,8 +84,8 @@ pub(super) fn newest_log(folder: &Path) -> io::Result<PathBuf> {
 }
 
 /// Returns the loss of a table, if there is one. A compaction may delete a table during the look.
-pub(super) fn find_lost_table(db: &DB, folder: &Path) -> Option<String> {
-    db.live_files().ok()?.into_iter().find_map(|table| {
+pub(super) fn find_lost_table(db: &Db, folder: &Path) -> Option<String> {
+    db.live_files().into_iter().find_map(|table| {
         let path = folder.join(table.name.trim_start_matches('/'));
         let is_lost = match fs::metadata(&path) {
             Ok(metadata) => metadata.len() != table.size as u64,
@@ -97,8 +97,8 @@ pub(super) fn find_lost_table(db: &DB, folder: &Path) -> Option<String> {
 
 /// Returns the loss of a blob file, if there is one. RocksDB tells only the sum of their sizes, so a file that is being written
 /// may hide a loss for a while.
-pub(super) fn find_lost_blobs(db: &DB, folder: &Path) -> Option<String> {
-    let version = || super::property(db, properties::CURRENT_SUPER_VERSION_NUMBER);
+pub(super) fn find_lost_blobs(db: &Db, folder: &Path) -> Option<String> {
+    let version = || db.property(properties::CURRENT_SUPER_VERSION_NUMBER);
     let (before, used_bytes) = (version(), super::blob_bytes(db));
     let paths = Some(used_bytes)
         .filter(|bytes| *bytes > 0)

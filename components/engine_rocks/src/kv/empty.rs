@@ -84,6 +84,10 @@ impl EmptyRanges {
         *self = EmptyRanges { ingestion_count: self.ingestion_count + 1, ..EmptyRanges::default() };
     }
 
+    pub(super) fn is_ingesting(&self) -> bool {
+        self.ingestion_count > 0
+    }
+
     pub(super) fn end_ingestion(&mut self) {
         self.ingestion_count -= 1;
     }

@@ -20,7 +20,7 @@ use std::{
 };
 
 use crossbeam_channel::{Receiver, Sender};
-use engine::{DiskAction, KvBatch, KvOp, Result};
+use engine::{DiskAction, Error, KvBatch, KvOp, KvSnapshot, Result};
 use parking_lot::{Mutex, RwLock};
 use rocksdb::{WriteBatch, properties};
 
@@ -34,7 +34,7 @@ use super::{
     snapshot::Snapshot,
     spans::Span,
 };
-use crate::{error::Health, files};
+use crate::{error::Health, rocks::RocksError};
 
 /// The most old buffers that snapshots may keep in memory. Beyond it, writes bypass the buffers until a snapshot ends.
 const KEPT_BUFFERS_MAX: usize = 16;
@@ -73,7 +73,7 @@ struct Writer {
 struct Inserter {
     /// `None` ends the thread.
     tasks: Sender<Option<Arc<RwLock<Buffer>>>>,
-    results: Receiver<std::result::Result<(), rocksdb::Error>>,
+    results: Receiver<std::result::Result<(), RocksError>>,
     is_pending: bool,
     thread: Option<JoinHandle<()>>,
 }
@@ -137,7 +137,7 @@ impl Intake {
             return false;
         }
         writer.unseen_bytes = 0;
-        let size_bytes = files::property(&self.database.db, properties::CUR_SIZE_ACTIVE_MEM_TABLE);
+        let size_bytes = self.database.db.property(properties::CUR_SIZE_ACTIVE_MEM_TABLE);
         size_bytes >= (self.buffer_bytes * BUFFERS_PER_MEMTABLE / 8 * 7) as u64
     }
 
@@ -154,6 +154,23 @@ impl Intake {
         Ok(())
     }
 
+    /// Writes a tombstone for the first key from `from` on that has no value, which changes no read. Returns that key.
+    pub(super) fn delete_absent(&self, from: &[u8]) -> Result<Vec<u8>> {
+        let mut writer = self.writer.lock();
+        self.health.check()?;
+        // An ingestion runs without the lock, and could add the key between the read and the write.
+        if self.empty.lock().is_ingesting() {
+            return Err(Error::WouldWait);
+        }
+        let (snapshot, mut key, mut batch) = (self.snapshot(), from.to_vec(), KvBatch::new());
+        while snapshot.get(&key)?.is_some() {
+            key.push(0);
+        }
+        batch.delete(&[&key]);
+        self.insert(&batch, &mut writer)?;
+        Ok(key)
+    }
+
     /// Makes all writes so far durable. Returns their sequence number.
     pub(super) fn flush(&self) -> Result<u64> {
         self.dead.measure(&self.database.db);
@@ -163,7 +180,7 @@ impl Intake {
         self.dead.seal(sequence);
         drop(writer);
         self.dead.save();
-        self.health.keep(DiskAction::Flush, self.database.db.flush())?;
+        self.health.keep(DiskAction::Flush, self.database.db.flush_memtable())?;
         self.flushed_sequence.fetch_max(sequence, Ordering::Relaxed);
         Ok(sequence)
     }
@@ -255,7 +272,7 @@ impl Inserter {
     }
 
     /// Waits until the database has the sealed buffer.
-    fn wait(&mut self) -> std::result::Result<(), rocksdb::Error> {
+    fn wait(&mut self) -> std::result::Result<(), RocksError> {
         if !std::mem::take(&mut self.is_pending) {
             return Ok(());
         }

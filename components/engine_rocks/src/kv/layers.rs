@@ -8,11 +8,15 @@ use std::{
 use bytes::Bytes;
 use engine::{DiskAction, Error, Result, Visit};
 use parking_lot::RwLock;
-use rocksdb::{ErrorKind, ReadOptions, ReadTier, Snapshot};
+use rocksdb::{ErrorKind, ReadOptions, ReadTier};
 use self_cell::self_cell;
 
 use super::buffer::Buffer;
-use crate::{error, kv::Database};
+use crate::{
+    error,
+    kv::Database,
+    rocks::{DbSnapshot, RocksError},
+};
 
 /// The state of the data at one moment, as far as it is in this layer and those below.
 pub(super) trait Layer: Send + Sync {
@@ -54,7 +58,7 @@ self_cell! {
     pub(crate) struct OwnedSnapshot {
         owner: Arc<Database>,
         #[covariant]
-        dependent: Snapshot,
+        dependent: DbSnapshot,
     }
 }
 
@@ -76,7 +80,7 @@ impl OwnedSnapshot {
 
 impl Layer for OwnedSnapshot {
     fn get(&self, key: &[u8], limits: Limits) -> Result<Option<Bytes>> {
-        let value = self.borrow_dependent().get_pinned_opt(key, limits.options()).map_err(read_error)?;
+        let value = self.borrow_dependent().read_value(key, limits.options()).map_err(read_error)?;
         Ok(value.map(|value| Bytes::copy_from_slice(&value)))
     }
 
@@ -96,7 +100,7 @@ impl Layer for OwnedSnapshot {
         if !end_key.is_empty() {
             options.set_iterate_upper_bound(end_key);
         }
-        let mut rows = self.borrow_dependent().raw_iterator_opt(options);
+        let mut rows = self.borrow_dependent().rows(options);
         if is_reverse {
             rows.seek_to_last();
         } else {
@@ -107,14 +111,14 @@ impl Layer for OwnedSnapshot {
                 return Ok(Ending::Done);
             }
             if is_reverse {
-                rows.prev();
+                rows.step_back();
             } else {
-                rows.next();
+                rows.step_forward();
             }
         }
         match rows.status() {
             Ok(()) => Ok(Ending::Done),
-            Err(failure) if failure.as_ref().contains("Too many internal keys skipped") => {
+            Err(failure) if failure.text.contains("Too many internal keys skipped") => {
                 Ok(Ending::TooManySkipped)
             }
             Err(failure) => Err(read_error(failure)),
@@ -122,8 +126,8 @@ impl Layer for OwnedSnapshot {
     }
 }
 
-fn read_error(failure: rocksdb::Error) -> Error {
-    if failure.kind() == ErrorKind::Incomplete {
+fn read_error(failure: RocksError) -> Error {
+    if failure.kind == ErrorKind::Incomplete {
         Error::WouldWait
     } else {
         error::of(DiskAction::Read, failure)

@@ -25,7 +25,7 @@ use engine::{
     DiskAction, FileReader, KvBatch, KvEngine, KvSnapshot, KvStats, Pace, Reclaim, Result, StagedFile,
 };
 use parking_lot::Mutex;
-use rocksdb::{DB, IngestExternalFileOptions, ReadOptions, ReadTier, WriteBatch, WriteOptions};
+use rocksdb::{IngestExternalFileOptions, ReadOptions, ReadTier, WriteBatch, WriteOptions};
 use types::{ClusterVersion, Feature};
 
 use self::{
@@ -41,6 +41,7 @@ use crate::{
     error::{self, Health},
     files::{self, Files},
     folder::{self, FolderLock},
+    rocks::{Db, RocksError},
 };
 
 /// The number of buffers that fill a memtable. With fewer, sorted keys lie closer together, and the buffers take more memory.
@@ -52,7 +53,6 @@ const BUFFERS_PER_MEMTABLE: usize = 32;
 /// full.
 pub struct RocksKv {
     database: Arc<Database>,
-    files: Files,
     health: Arc<Health>,
     staging: Mutex<Staging>,
     intake: Arc<Intake>,
@@ -68,15 +68,16 @@ pub struct RocksKv {
 
 /// The database, in a folder that stays locked as long as the database is open. Snapshots may outlive the engine.
 pub(crate) struct Database {
-    pub(crate) db: DB,
+    pub(crate) db: Db,
+    files: Files,
     _lock: FolderLock,
 }
 
 impl Database {
-    fn write(&self, rows: WriteBatch) -> std::result::Result<(), rocksdb::Error> {
+    fn write(&self, rows: WriteBatch) -> std::result::Result<(), RocksError> {
         let mut options = WriteOptions::default();
         options.disable_wal(true);
-        self.db.write_opt(rows, &options)
+        self.db.write_rows(rows, &options)
     }
 }
 
@@ -85,7 +86,7 @@ impl RocksKv {
     pub fn open(path: &Path, options: &Options) -> Result<RocksKv> {
         let lock = FolderLock::take(path)?;
         let (db, files) = Files::open(path, &options.kv()?, options, options.compaction_thread_count)?;
-        let database = Arc::new(Database { db, _lock: lock });
+        let database = Arc::new(Database { db, files, _lock: lock });
         let health = Arc::new(Health::default());
         let staging = Staging::open(path, options.staged()?, Arc::clone(&health))?;
         let buffer_bytes = options.kv_memtable_bytes / BUFFERS_PER_MEMTABLE;
@@ -100,14 +101,12 @@ impl RocksKv {
             Arc::clone(&database),
             Arc::clone(&throttle),
             Arc::clone(&health),
-            path,
             options,
         );
         Ok(RocksKv {
             reclaimer: reclaimer.map_err(failed)?,
             _prober: Prober::start(Arc::clone(&intake), reports).map_err(failed)?,
             database,
-            files,
             health,
             staging: Mutex::new(staging),
             intake,
@@ -121,7 +120,7 @@ impl RocksKv {
     /// Checks that the files in use are still in the folder. Returns the losses that it has made up for, and fails at any other.
     pub fn inspect(&self) -> Result<Vec<String>> {
         self.health.inspect()?;
-        Ok(Vec::from_iter(self.files.inspect(&self.database.db)?))
+        Ok(Vec::from_iter(self.database.files.inspect(&self.database.db)?))
     }
 
     /// Returns whether no write has ever been flushed or made in this run.
@@ -141,9 +140,8 @@ impl RocksKv {
         options.set_snapshot_consistency(true);
         options.set_allow_blocking_flush(true);
         options.set_ingest_behind(false);
-        self.intake.ingest(|| {
-            self.health.keep(DiskAction::Ingest, self.database.db.ingest_external_file_opts(&options, paths))
-        })
+        self.intake
+            .ingest(|| self.health.keep(DiskAction::Ingest, self.database.db.ingest_tables(&options, paths)))
     }
 
     fn snapshot_for(&self, is_bulk: bool) -> Box<dyn KvSnapshot> {
@@ -159,7 +157,7 @@ impl RocksKv {
         let value = self
             .database
             .db
-            .get_pinned_opt(key, &options)
+            .read_value(key, &options)
             .map_err(|failure| error::of(DiskAction::Read, failure))?;
         Ok(value.map(|value| Bytes::copy_from_slice(&value)))
     }
@@ -197,12 +195,12 @@ impl KvEngine for RocksKv {
     }
 
     fn file_reader(&self) -> Option<Box<dyn FileReader>> {
-        Some(Box::new(uncached::Uncached::new(self.files.path())))
+        Some(Box::new(uncached::Uncached::new(self.database.files.path())))
     }
 
     fn flush(&self) -> Result<()> {
         let written_bytes = self.written_bytes.load(Ordering::Relaxed);
-        self.files.note_flushed(self.intake.flush()?);
+        self.database.files.note_flushed(self.intake.flush()?);
         self.flushed_bytes.fetch_max(written_bytes, Ordering::Relaxed);
         Ok(())
     }
@@ -218,7 +216,7 @@ impl KvEngine for RocksKv {
     }
 
     fn compaction_room_bytes(&self) -> u64 {
-        self.files.compaction_room_bytes(&self.database.db)
+        self.database.files.compaction_room_bytes(&self.database.db)
     }
 
     fn stage_create(&self, name: &str) -> Result<()> {
@@ -242,18 +240,17 @@ impl KvEngine for RocksKv {
     }
 
     fn ingest(&self, names: &[String]) -> Result<()> {
-        self.ingest_files(synced_paths(&folder_in(self.files.path()), names)?)
+        self.ingest_files(synced_paths(&folder_in(self.database.files.path()), names)?)
     }
 
     fn disk_bytes(&self) -> u64 {
-        folder::disk_bytes(self.files.path())
+        folder::disk_bytes(self.database.files.path())
     }
 
     fn use_version(&self, version: ClusterVersion) -> Result<()> {
         if self.blob_bytes_min > 0 && version.has(Feature::BlobFiles) {
             self.intake.dead.blob_bytes_min.store(self.blob_bytes_min, Ordering::Relaxed);
-            self.health
-                .keep(DiskAction::Write, self.database.db.set_options(&[("enable_blob_files", "true")]))?;
+            self.database.db.want_options(&[("enable_blob_files", "true")]);
         }
         Ok(())
     }
@@ -278,12 +275,12 @@ impl KvEngine for RocksKv {
             is_slowing: backlog.rate.is_some(),
             is_crowded: backlog.level0_count >= throttle::LEVEL0_CROWDED,
             stalled: self.throttle.stalled(),
-            written: self.files.written(),
+            written: self.database.files.written(),
             ..self.reclaimer.stats()
         }
     }
 
     fn free_bytes(&self) -> u64 {
-        folder::free_bytes(self.files.path())
+        folder::free_bytes(self.database.files.path())
     }
 }

@@ -10,12 +10,12 @@ use std::{
 
 use bytes::Bytes;
 use engine::{DiskAction, Error, Result, StagedFile};
-use rocksdb::SstFileWriter;
 use self_cell::self_cell;
 
 use crate::{
     error::{self, Failure, Health},
     folder,
+    rocks::TableWriter,
 };
 
 const SYNCED: &str = ".sst";
@@ -40,7 +40,7 @@ self_cell! {
     struct OwnedWriter {
         owner: Arc<rocksdb::Options>,
         #[covariant]
-        dependent: SstFileWriter,
+        dependent: TableWriter,
     }
 }
 
@@ -68,12 +68,8 @@ impl Staging {
         self.delete(name)?;
         let path = self.path_of(name, UNFINISHED);
         let options = Arc::clone(&self.options);
-        let writer = OwnedWriter::try_new(options, |options| {
-            let writer = SstFileWriter::create(options);
-            writer.open(&path)?;
-            Ok(writer)
-        });
-        let writer = writer.map_err(|failure: rocksdb::Error| self.failed(failure))?;
+        let writer = OwnedWriter::try_new(options, |options| TableWriter::create_table(options, &path));
+        let writer = writer.map_err(|failure| self.failed(failure))?;
         self.writing.insert(name.to_owned(), Writing { writer, last_key: None });
         Ok(())
     }
@@ -89,8 +85,9 @@ impl Staging {
             last_key = Some(key);
         }
         writing.last_key = last_key.cloned();
-        let put =
-            |writer: &mut SstFileWriter<'_>| pairs.iter().try_for_each(|(key, value)| writer.put(key, value));
+        let put = |writer: &mut TableWriter<'_>| {
+            pairs.iter().try_for_each(|(key, value)| writer.put_pair(key, value))
+        };
         let result = writing.writer.with_dependent_mut(|_, writer| put(writer));
         result.or_else(|failure| self.abandon(name, failure))
     }
@@ -137,7 +134,7 @@ impl Staging {
     fn finish(&self, name: &str, writing: &mut Writing) -> std::result::Result<(), Failure> {
         let (unfinished, synced) = (self.path_of(name, UNFINISHED), self.path_of(name, SYNCED));
         if writing.last_key.is_some() {
-            writing.writer.with_dependent_mut(|_, writer| writer.finish())?;
+            writing.writer.with_dependent_mut(|_, writer| writer.finish_table())?;
             File::open(&unfinished)?.sync_all()?;
         } else {
             // RocksDB does not write files without pairs.

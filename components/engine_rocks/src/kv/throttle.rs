@@ -11,9 +11,9 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use rocksdb::{DB, properties};
+use rocksdb::properties;
 
-use crate::{Options, files};
+use crate::{Options, files, rocks::Db};
 
 /// The files in level 0 at which the slowing begins, and at which it is greatest. A compaction takes 8.
 const LEVEL0_COUNTS: (f64, f64) = (20.0, 52.0);
@@ -94,7 +94,7 @@ impl Throttle {
         }
     }
 
-    pub(super) fn backlog(&self, db: &DB) -> Backlog {
+    pub(super) fn backlog(&self, db: &Db) -> Backlog {
         let mut state = self.state.lock();
         // A burst must not fill the memtables between two looks.
         if state.looked_at.elapsed() >= LOOK_INTERVAL || state.written_bytes >= self.memtables_bytes / 64 {
@@ -115,7 +115,7 @@ impl Throttle {
     }
 
     /// Carries out a write when the rate allows it.
-    pub(super) fn pace<T>(&self, db: &DB, size_bytes: usize, write: impl FnOnce() -> T) -> T {
+    pub(super) fn pace<T>(&self, db: &Db, size_bytes: usize, write: impl FnOnce() -> T) -> T {
         if let Some(rate) = self.backlog(db).rate {
             let (now, mut state) = (Instant::now(), self.state.lock());
             // The time between two writes counts, so that writers below the rate do not wait.
@@ -136,13 +136,13 @@ impl Throttle {
         result
     }
 
-    fn look(&self, db: &DB, state: &mut State) {
-        let level0_count = files::property(db, properties::num_files_at_level(0));
+    fn look(&self, db: &Db, state: &mut State) {
+        let level0_count = db.property(properties::num_files_at_level(0));
         let pending_bytes = files::pending_compaction_bytes(db);
-        let all_bytes = files::property(db, properties::LIVE_SST_FILES_SIZE);
+        let all_bytes = db.property(properties::LIVE_SST_FILES_SIZE);
         let owed_bytes = (OWED_TABLES * self.table_bytes).max(all_bytes / 2) as f64;
-        let is_compacting = files::property(db, properties::NUM_RUNNING_COMPACTIONS) > 0;
-        let is_flushing = files::property(db, properties::NUM_IMMUTABLE_MEM_TABLE) > 0;
+        let is_compacting = db.property(properties::NUM_RUNNING_COMPACTIONS) > 0;
+        let is_flushing = db.property(properties::NUM_IMMUTABLE_MEM_TABLE) > 0;
         let readings = [
             (level0_count as f64, LEVEL0_COUNTS, is_compacting),
             (pending_bytes as f64, (owed_bytes, 4.0 * owed_bytes), is_compacting),

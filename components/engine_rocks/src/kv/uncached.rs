@@ -4,16 +4,16 @@
 use std::path::{Path, PathBuf};
 
 use engine::{DiskAction, Error, FileReader, Result};
-use rocksdb::{DB, ReadOptions};
+use rocksdb::ReadOptions;
 
-use crate::{Options, error};
+use crate::{Options, error, rocks::Db};
 
 /// The most attempts at one read. Each further one follows a compaction that has deleted a file of the reader.
 const ATTEMPTS_MAX: usize = 8;
 
 pub(super) struct Uncached {
     path: PathBuf,
-    db: Option<DB>,
+    db: Option<Db>,
 }
 
 impl Uncached {
@@ -21,22 +21,21 @@ impl Uncached {
         Uncached { path: path.to_owned(), db: None }
     }
 
-    fn open(&self) -> Result<DB> {
+    fn open(&self) -> Result<Db> {
         let mut options = Options::read_only();
         options.set_use_direct_reads(has_direct_reads(&self.path));
-        DB::open_for_read_only(&options, &self.path, false)
-            .map_err(|failure| error::of(DiskAction::Open, failure))
+        Db::open_read_only(&options, &self.path).map_err(|failure| error::of(DiskAction::Open, failure))
     }
 
     fn read(&mut self, start_key: &[u8], end_key: &[u8], bytes_max: usize) -> Result<Option<Vec<u8>>> {
         let db = self.db.take().map_or_else(|| self.open(), Ok)?;
         let mut options = ReadOptions::default();
         options.set_iterate_upper_bound(end_key);
-        let (mut rows, mut size_bytes) = (self.db.insert(db).raw_iterator_opt(options), 0);
-        rows.seek(start_key);
+        let (mut rows, mut size_bytes) = (self.db.insert(db).rows(options), 0);
+        rows.seek_for_next(start_key);
         while let Some((key, value)) = rows.item().filter(|_| size_bytes < bytes_max) {
             size_bytes += key.len() + value.len();
-            rows.next();
+            rows.step_forward();
         }
         rows.status().map_err(|failure| error::of(DiskAction::Read, failure))?;
         Ok(rows.key().map(<[u8]>::to_vec))

@@ -2,8 +2,10 @@
 //!
 //! A compaction that meets a bad block stops all writes for good, and no deletion keeps it from reading that block. A table
 //! cannot simply go either: the older values that it hides would return. So the readable keys that would change
-//! without it are written anew ([`rewrite`]), and then the table is taken out. A bad value in a blob file only needs the
-//! deletion of its key, and a compaction.
+//! without it are written anew ([`rewrite`]), and then the table is taken out.
+//!
+//! A bad value in a blob file is harmless once no table refers to it. That takes the deletion of its key, and a compaction. If a
+//! newer write hides the value, no scan finds it, but the collection of blob files still reads it. So all keys are compacted.
 //!
 //! Each step leaves the readable pairs as they are, so a crash only loses the work.
 
@@ -16,11 +18,13 @@ use std::{
 
 use bytes::Bytes;
 use engine::{DiskAction, Result};
-use rocksdb::{DB, DBRawIterator, LiveFile, ReadOptions, WriteBatch, WriteOptions, properties};
+use rocksdb::{CompactOptions, LiveFile, ReadOptions, WriteBatch, WriteOptions};
 
 use crate::{
-    Options, error, files,
+    Options, error,
+    files::{self, CompactionRoom},
     folder::{self, FolderLock},
+    rocks::{Db, Rows},
 };
 
 /// A first key and an end.
@@ -37,10 +41,10 @@ pub struct Suspects {
 
 /// A KV that is open for the removal.
 pub struct Salvage {
-    db: DB,
+    db: Db,
     path: PathBuf,
     suspects: Suspects,
-    compaction_bytes_max: u64,
+    options: Options,
     /// The ranges of the suspected tables, disjoint.
     spans: Vec<Span>,
     /// The unreadable parts of those, or of all keys if a blob file is damaged.
@@ -51,7 +55,7 @@ pub struct Salvage {
 impl Suspects {
     /// Adds the files of the KV in `path` that the text of an error calls unreadable.
     pub fn add(&mut self, path: &Path, error: &str) {
-        if !error.contains("Corruption: ") && !error.contains("While pread") {
+        if !is_damage(error) {
             return;
         }
         let folder = format!("{}/", path.display());
@@ -71,7 +75,7 @@ impl Salvage {
             db,
             path: path.to_owned(),
             suspects,
-            compaction_bytes_max: options.compaction_bytes_max(),
+            options: options.clone(),
             spans: Vec::new(),
             gaps: Vec::new(),
             _lock,
@@ -79,29 +83,33 @@ impl Salvage {
     }
 
     pub fn get(&self, key: &[u8]) -> Result<Option<Bytes>> {
-        Ok(self.db.get(key).map_err(|failure| error::of(DiskAction::Read, failure))?.map(Bytes::from))
+        let value = self.db.read_value(key, &ReadOptions::default());
+        Ok(value
+            .map_err(|failure| error::of(DiskAction::Read, failure))?
+            .as_deref()
+            .map(Bytes::copy_from_slice))
     }
 
     /// Returns the ranges of keys that would be lost. Behind a bad block, reading goes on backwards from the next of the
     /// ascending `borders`, so readable pairs are lost only between two bad blocks without a border.
     pub fn find_gaps(&mut self, borders: &[Vec<u8>]) -> Result<&[Span]> {
-        let tables = self.db.live_files().map_err(|failure| error::of(DiskAction::Read, failure))?;
+        let tables = self.db.live_files();
         // A scan may meet further damaged files.
         let mut known = None;
         while known.replace(self.suspects.clone()).as_ref() != Some(&self.suspects) {
             self.spans = join(tables.iter().filter(|table| self.is_suspected(table)));
             self.gaps.clear();
             for span in if self.suspects.has_blobs { join(tables.iter()) } else { self.spans.clone() } {
-                self.scan(span, borders);
+                self.scan(span, borders)?;
             }
         }
         Ok(&self.gaps)
     }
 
     /// Deletes the gaps, and takes the damaged files out. Fails if the device has no room for their readable pairs.
-    pub fn finish(self) -> Result<()> {
+    pub fn finish(mut self) -> Result<()> {
         let failed = |failure| error::of(DiskAction::Write, failure);
-        let tables = self.db.live_files().map_err(failed)?;
+        let tables = self.db.live_files();
         let suspected = tables.iter().filter(|table| self.is_suspected(table));
         let dropped: Vec<_> =
             suspected.filter_map(|it| Some((u64::try_from(it.level).ok()?, number_of(it)?))).collect();
@@ -111,18 +119,20 @@ impl Salvage {
         let mut deletions = WriteBatch::default();
         self.gaps.iter().for_each(|(start, end)| deletions.delete_range(start, end));
         self.write(deletions)?;
-        self.db.flush().map_err(failed)?;
-        if dropped.is_empty() && self.suspects.has_blobs {
-            let live_bytes = files::property(&self.db, properties::LIVE_SST_FILES_SIZE);
-            self.check_room(live_bytes.min(self.compaction_bytes_max))?;
-            // No compaction collects garbage yet, so none reads a blob file.
-            self.gaps.iter().for_each(|(start, end)| self.db.compact_range(Some(start), Some(end)));
+        self.db.flush_memtable().map_err(failed)?;
+        if !dropped.is_empty() {
+            drop(self.db);
+            files::drop_tables(&self.path, &dropped)
+                .map_err(|failure| error::of(DiskAction::Write, failure))?;
+            self.db = files::open_checked(&self.path, &self.options.kv()?, &self.options)?;
         }
-        drop(self.db);
-        if dropped.is_empty() {
-            return Ok(());
+        if self.suspects.has_blobs {
+            let mut room = CompactionRoom::new(self.options.compaction_bytes_max(), 1);
+            self.check_room(room.bytes(&self.db, &self.path))?;
+            // The collection is off until a reclaimer turns it on, so this reads no blob file.
+            self.db.compact_keys(&[], None, &CompactOptions::default()).map_err(failed)?;
         }
-        files::drop_tables(&self.path, &dropped).map_err(|failure| error::of(DiskAction::Write, failure))
+        Ok(())
     }
 
     fn is_suspected(&self, table: &LiveFile) -> bool {
@@ -130,7 +140,7 @@ impl Salvage {
     }
 
     /// Notes the gaps of a range.
-    fn scan(&mut self, (mut start, end): Span, borders: &[Vec<u8>]) {
+    fn scan(&mut self, (mut start, end): Span, borders: &[Vec<u8>]) -> Result<()> {
         while start < end {
             let mut rows = rows_of(&self.db, &start, &end);
             rows.seek_to_first();
@@ -138,9 +148,9 @@ impl Salvage {
                 start.clear();
                 start.extend_from_slice(key);
                 start.push(0);
-                rows.next();
+                rows.step_forward();
             }
-            let Err(failure) = rows.status() else { break };
+            let Some(damage) = damage_of(&rows)? else { break };
             let border = borders.get(borders.partition_point(|border| *border <= start));
             let border = border.map_or(&end, |border| border.min(&end)).clone();
             let mut gap_end = border.clone();
@@ -149,10 +159,11 @@ impl Salvage {
             rows.seek_to_last();
             while let Some(key) = rows.key() {
                 gap_end = key.to_vec();
-                rows.prev();
+                rows.step_back();
             }
+            damage_of(&rows)?;
             drop(rows);
-            self.suspects.add(&self.path, failure.as_ref());
+            self.suspects.add(&self.path, &damage);
             // The next attempt has to begin further on.
             let gap_end = if gap_end > start { gap_end } else { border };
             let gap_start = std::mem::replace(&mut start, gap_end.clone());
@@ -161,12 +172,13 @@ impl Salvage {
                 None => self.gaps.push((gap_start, gap_end)),
             }
         }
+        Ok(())
     }
 
     fn write(&self, batch: WriteBatch) -> Result<()> {
         let mut options = WriteOptions::default();
         options.disable_wal(true);
-        self.db.write_opt(batch, &options).map_err(|failure| error::of(DiskAction::Write, failure))
+        self.db.write_rows(batch, &options).map_err(|failure| error::of(DiskAction::Write, failure))
     }
 
     fn check_room(&self, size_bytes: u64) -> Result<()> {
@@ -175,12 +187,25 @@ impl Salvage {
     }
 }
 
-fn rows_of<'a>(db: &'a DB, start: &[u8], end: &[u8]) -> DBRawIterator<'a> {
+/// Returns whether the text of an error calls a file unreadable.
+fn is_damage(error: &str) -> bool {
+    error.contains("Corruption: ") || error.contains("While pread")
+}
+
+/// Returns the text of the damage that has stopped an iterator. Fails at any other cause, which must cost no key.
+fn damage_of(rows: &Rows<'_>) -> Result<Option<String>> {
+    let Err(failure) = rows.status() else { return Ok(None) };
+    let error = error::of(DiskAction::Read, failure);
+    let text = error.to_string();
+    if is_damage(&text) { Ok(Some(text)) } else { Err(error) }
+}
+
+fn rows_of<'a>(db: &'a Db, start: &[u8], end: &[u8]) -> Rows<'a> {
     let mut options = ReadOptions::default();
     options.fill_cache(false);
     options.set_iterate_lower_bound(start);
     options.set_iterate_upper_bound(end);
-    db.raw_iterator_opt(options)
+    db.rows(options)
 }
 
 fn number_of(table: &LiveFile) -> Option<u64> {

@@ -4,10 +4,10 @@
 use std::{fs, io, mem, os::unix::fs::symlink, path::Path};
 
 use engine::{DiskAction, Result};
-use rocksdb::{DB, WriteBatch};
+use rocksdb::WriteBatch;
 
 use super::{Salvage, Span, rows_of};
-use crate::{Options, error, files};
+use crate::{Options, error, files, rocks::Db};
 
 /// The bytes of the pairs that one batch writes anew.
 const BATCH_BYTES: usize = 4 << 20;
@@ -30,7 +30,7 @@ impl Salvage {
     pub(super) fn rewrite(&self, tables: &[(u64, u64)]) -> Result<()> {
         let (folder, failed) = (self.path.join(VIEW), |failure| error::of(DiskAction::Write, failure));
         link_files(&self.path, &folder).and_then(|()| files::drop_tables(&folder, tables)).map_err(failed)?;
-        let view = DB::open_for_read_only(&Options::read_only(), &folder, false);
+        let view = Db::open_read_only(&Options::read_only(), &folder);
         let written = view
             .map_err(|failure| error::of(DiskAction::Open, failure))
             .and_then(|view| self.write_difference(&view));
@@ -38,7 +38,7 @@ impl Salvage {
         written
     }
 
-    fn write_difference(&self, view: &DB) -> Result<()> {
+    fn write_difference(&self, view: &Db) -> Result<()> {
         // A repair that fails half-way would leave the disk full.
         let mut size_bytes = 0;
         self.compare(view, &mut |write| {
@@ -62,7 +62,7 @@ impl Salvage {
     }
 
     /// Shows the writes that give the view the readable pairs of the KV.
-    fn compare(&self, view: &DB, visit: &mut dyn FnMut(Write<'_>) -> Result<()>) -> Result<()> {
+    fn compare(&self, view: &Db, visit: &mut dyn FnMut(Write<'_>) -> Result<()>) -> Result<()> {
         for (mut from, end) in self.readable() {
             let (mut rows, mut others) = (rows_of(&self.db, &from, &end), rows_of(view, &from, &end));
             rows.seek_to_first();
@@ -73,22 +73,22 @@ impl Salvage {
                 for _ in 0..DELETIONS_MAX {
                     let Some(other) = others.key().filter(|other| *other < next) else { break };
                     visit(Write::Delete(other))?;
-                    others.next();
+                    others.step_forward();
                 }
                 // The tables may hide further damage, in whose place the view could have any key.
                 if others.status().is_err() || others.key().is_some_and(|other| other < next) {
                     visit(Write::DeleteRange(&from, next))?;
-                    others.seek(next);
+                    others.seek_for_next(next);
                 }
                 let Some((key, value)) = rows.item() else { break };
                 if others.item() != Some((key, value)) {
                     visit(Write::Put(key, value))?;
                 }
                 if others.key() == Some(key) {
-                    others.next();
+                    others.step_forward();
                 }
                 from = [key, &[0]].concat();
-                rows.next();
+                rows.step_forward();
             }
         }
         Ok(())

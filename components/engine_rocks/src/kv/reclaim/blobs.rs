@@ -5,12 +5,12 @@
 //! Compactions begin for the garbage alone only if that does not suffice, or if nobody writes.
 #![allow(clippy::cast_precision_loss, reason = "shares may be rounded")]
 
-use std::{fs, path::Path};
+use std::{fs, path::PathBuf};
 
-use rocksdb::{DB, properties};
+use rocksdb::properties;
 
 use super::Effort;
-use crate::{files, folder};
+use crate::{files, folder, kv::Database, rocks::Db};
 
 /// The shares of garbage in all files at which compactions begin to move values, and at which they take a full round.
 const GARBAGE_SHARES: (f64, f64) = (0.12, 0.3);
@@ -59,22 +59,20 @@ impl Collector {
     }
 
     /// Begins, adjusts or ends the collection. While it rests, no compaction begins for it.
-    pub(super) fn steer(&mut self, db: &DB, folder: &Path, effort: Effort, is_resting: bool) -> Collection {
-        let sizes = Sizes {
-            table_bytes: files::property(db, properties::LIVE_SST_FILES_SIZE),
-            blob_bytes: files::blob_bytes(db),
-            garbage_bytes: files::property(db, "rocksdb.live-blob-file-garbage-size"),
-            blob_count: files::property(db, "rocksdb.num-blob-files"),
-        };
+    pub(super) fn steer(
+        &mut self,
+        Database { db, files, .. }: &Database,
+        effort: Effort,
+        is_resting: bool,
+    ) -> Collection {
+        let sizes = Sizes::of(db);
         let (mut cutoff, mut collection) = (0.0, Collection::Needless);
         let need = self.need(sizes, effort);
         if need > 0.0 {
-            let paths = folder::numbered_files(folder, ".blob").unwrap_or_default();
-            let lens = Vec::from_iter(paths.iter().flat_map(fs::metadata).map(|metadata| metadata.len()));
-            let free_bytes = folder::free_bytes(folder).saturating_sub(files::memtable_bytes(db));
+            let lens = Vec::from_iter(oldest_first(db).map(|(_, len)| len));
+            let free_bytes = if files.allow_compactions(db) { files.spare_bytes(db) } else { 0 };
             let count = self.count_files(sizes, need, &lens, free_bytes);
-            // RocksDB rounds down.
-            cutoff = if count == 0 { 0.0 } else { ((count as f64 + 0.5) / sizes.blob_count as f64).min(1.0) };
+            cutoff = cutoff_for(db, count);
             if need >= 1.0 {
                 collection = if count == 0 { Collection::NoRoom } else { Collection::Running };
             }
@@ -86,10 +84,24 @@ impl Collector {
         ];
         // Each change writes a file.
         let differs = (cutoff - self.cutoff).abs() > self.cutoff / 4.0 || is_forced != self.is_forced;
-        if differs && db.set_options(&options).is_ok() {
+        if differs {
+            db.want_options(&options);
             (self.cutoff, self.is_forced) = (cutoff, is_forced);
         }
         collection
+    }
+
+    /// Returns the oldest files, as far as they fit into half of `room_bytes`, if the garbage calls for a full round.
+    pub(super) fn files_within(&self, db: &Db, effort: Effort, room_bytes: u64) -> Vec<PathBuf> {
+        // Each small step writes a file, so such a round would not lower their number.
+        if self.need(Sizes { blob_count: 0, ..Sizes::of(db) }, effort) < 1.0 {
+            return Vec::new();
+        }
+        let take = |left_bytes: &mut u64, (path, len)| {
+            *left_bytes = left_bytes.checked_sub(len)?;
+            Some(path)
+        };
+        oldest_first(db).scan(room_bytes / 2, take).collect()
     }
 
     /// Returns the part of a full round that the garbage calls for.
@@ -131,6 +143,29 @@ impl Collector {
         let next_fit = |count: &usize| lens[*count..].iter().take(*count).sum::<u64>() <= room_bytes;
         (1..=count).rev().find(next_fit).unwrap_or_else(|| count.min(1))
     }
+}
+
+impl Sizes {
+    fn of(db: &Db) -> Sizes {
+        Sizes {
+            table_bytes: db.property(properties::LIVE_SST_FILES_SIZE),
+            blob_bytes: files::blob_bytes(db),
+            garbage_bytes: db.property("rocksdb.live-blob-file-garbage-size"),
+            blob_count: db.property("rocksdb.num-blob-files"),
+        }
+    }
+}
+
+/// Returns the cutoff with which compactions move the values of this many files.
+pub(super) fn cutoff_for(db: &Db, count: usize) -> f64 {
+    // RocksDB rounds down.
+    if count == 0 { 0.0 } else { ((count as f64 + 0.5) / Sizes::of(db).blob_count as f64).min(1.0) }
+}
+
+/// Returns the blob files with their lengths.
+fn oldest_first(db: &Db) -> impl Iterator<Item = (PathBuf, u64)> {
+    let paths = folder::numbered_files(db.path(), ".blob").unwrap_or_default();
+    paths.into_iter().filter_map(|path| fs::metadata(&path).ok().map(|metadata| (path, metadata.len())))
 }
 
 #[cfg(test)]

@@ -11,14 +11,16 @@ use std::{
 
 use engine::{KvBatch, KvOp};
 use parking_lot::Mutex;
-use rocksdb::DB;
 use types::Random;
 
 use super::{
     sample::{self, Dead, Sample},
     tables::Table,
 };
-use crate::kv::spans::{Span, Spans};
+use crate::{
+    kv::spans::{Span, Spans},
+    rocks::Db,
+};
 
 /// The file of the ranges has pairs of keys, each behind its length in four bytes. That of the estimates has one such key for
 /// each, and four numbers.
@@ -59,7 +61,7 @@ struct Estimate {
 
 impl DeadBytes {
     /// Reads the files of a folder, as far as it can.
-    pub(in crate::kv) fn load(folder: &Path, db: &DB) -> DeadBytes {
+    pub(in crate::kv) fn load(folder: &Path, db: &Db) -> DeadBytes {
         let saved = [RANGES_FILE, ESTIMATES_FILE].map(|name| fs::read(folder.join(name)).unwrap_or_default());
         let (mut rest, mut ranges) = (saved[0].as_slice(), Spans::default());
         while let (Some(start), Some(end)) = (take_key(&mut rest), take_key(&mut rest)) {
@@ -83,7 +85,7 @@ impl DeadBytes {
         }
     }
 
-    pub(in crate::kv) fn note(&self, batch: &KvBatch, db: &DB) {
+    pub(in crate::kv) fn note(&self, batch: &KvBatch, db: &Db) {
         self.written_bytes.fetch_add(batch.size_bytes() as u64, Relaxed);
         let [puts, deletions] = &mut *self.samples.lock();
         for op in batch.ops() {
@@ -101,7 +103,7 @@ impl DeadBytes {
     }
 
     /// Reads the pairs that the sampled writes replace. It must come before each flush, which hides them.
-    pub(in crate::kv) fn measure(&self, db: &DB) {
+    pub(in crate::kv) fn measure(&self, db: &Db) {
         for at in 0..2 {
             let mut neighbours = Vec::new();
             for key in std::iter::from_fn(|| self.samples.lock()[at].next_unread()).take(sample::KEYS_MAX) {

@@ -2,7 +2,8 @@
 //!
 //! RocksDB compacts only when levels outgrow their sizes, so an idle database keeps what was deleted. This thread passes over
 //! the keys every few seconds, and compacts each [piece](pieces) of which enough is dead. It judges by an account of the [dead
-//! bytes](dead), which survives a restart. Meanwhile it steers the collection of [blob files](blobs).
+//! bytes](dead), which survives a restart. Meanwhile it steers the collection of [blob files](blobs). On a device without
+//! room for an ordinary compaction it does both in [small steps](steps).
 //!
 //! The account rests on [samples](sample), which may miss a few large values among thousands of other writes. Such values lie in
 //! blob files, and their keys are cheap to rewrite. So a full pass compacts all keys from time to time, if blob files hold most bytes.
@@ -17,19 +18,19 @@ mod blobs;
 mod dead;
 mod pieces;
 mod sample;
+mod steps;
 mod tables;
 
 use std::{
     io,
-    path::{Path, PathBuf},
     sync::{Arc, OnceLock, atomic::Ordering::Relaxed},
     thread::{self, JoinHandle},
     time::{Duration, Instant},
 };
 
-use engine::{KvStats, Pace, Reclaim};
+use engine::{DiskAction, Error, KvStats, Pace, Reclaim, Result};
 use parking_lot::{Condvar, Mutex};
-use rocksdb::{BottommostLevelCompaction, CompactOptions, DB, Range, properties};
+use rocksdb::{BottommostLevelCompaction, CompactOptions, Range, properties};
 
 pub(super) use self::dead::DeadBytes;
 use self::{
@@ -37,16 +38,28 @@ use self::{
     pieces::Piece,
     sample::Dead,
 };
-use super::{Database, intake::Intake, spans::Spans, throttle::Throttle};
-use crate::{Options, error::Health, files, folder};
+use super::{
+    Database,
+    intake::Intake,
+    spans::{Span, Spans},
+    throttle::Throttle,
+};
+use crate::{
+    Options,
+    error::{self, Health},
+    files,
+    rocks::Db,
+};
 
 const PASS_INTERVAL: Duration = Duration::from_secs(5);
 /// The dead share from which a piece is compacted. So each dead byte costs at most three that are rewritten ...
 const DEAD_SHARE: f64 = 0.25;
 /// ... or fifteen, on a full disk or an idle store.
 const DEAD_SHARE_URGENT: f64 = 0.0625;
-/// The least dead bytes that are worth a flush or a compaction.
+/// The least dead bytes that are worth a flush or a pass.
 const DEAD_BYTES_MIN: f64 = 1_048_576.0;
+/// While RocksDB's compactions are off, the top levels may take this share of the free space. Their merge needs room for all of it.
+const TOP_SHARE_MAX: f64 = 1.0 / 3.0;
 /// A store is idle if it needs longer than this to write these bytes. RocksDB's own compactions are then hours apart.
 const IDLE_TIME: Duration = Duration::from_secs(30);
 const IDLE_BYTES: u64 = 1 << 20;
@@ -91,7 +104,9 @@ struct Work {
     intake: Arc<Intake>,
     throttle: Arc<Throttle>,
     health: Arc<Health>,
-    folder: PathBuf,
+    options: Options,
+    /// The pieces that were due when a compaction in small steps began. It splits tables, and leaves most parts without a sample.
+    owed: Mutex<Spans>,
     collector: Mutex<Collector>,
     pace: OnceLock<Arc<dyn Pace>>,
     state: Mutex<State>,
@@ -113,7 +128,6 @@ impl Reclaimer {
         database: Arc<Database>,
         throttle: Arc<Throttle>,
         health: Arc<Health>,
-        folder: &Path,
         options: &Options,
     ) -> io::Result<Reclaimer> {
         let work = Arc::new(Work {
@@ -121,7 +135,8 @@ impl Reclaimer {
             intake,
             throttle,
             health,
-            folder: folder.to_owned(),
+            options: options.clone(),
+            owed: Mutex::default(),
             collector: Mutex::new(Collector::new(options)),
             pace: OnceLock::new(),
             state: Mutex::default(),
@@ -157,7 +172,7 @@ impl Drop for Reclaimer {
     fn drop(&mut self) {
         self.work.state.lock().is_stopping = true;
         self.work.changed.notify_one();
-        self.work.database.db.cancel_all_background_work(false);
+        self.work.database.db.cancel_background_work();
         drop(self.thread.take().map(JoinHandle::join));
     }
 }
@@ -189,6 +204,8 @@ impl Work {
             if effort == Effort::All {
                 self.await_collection();
                 effort = own;
+            } else if effort == Effort::Urgent {
+                self.collect_in_steps(effort);
             }
             self.state.lock().running = None;
         }
@@ -197,7 +214,7 @@ impl Work {
     fn is_full_pass_due(&self, effort: Effort, since_last: Duration) -> bool {
         let db = &self.database.db;
         let (time, bytes) = if effort == Effort::Urgent { FULL_PASS_PACE_URGENT } else { FULL_PASS_PACE };
-        let table_bytes = files::property(db, properties::LIVE_SST_FILES_SIZE);
+        let table_bytes = db.property(properties::LIVE_SST_FILES_SIZE);
         self.intake.dead.may_miss.load(Relaxed)
             && files::blob_bytes(db) as f64 >= DEAD_BYTES_MIN.max(table_bytes as f64)
             && since_last >= time + Duration::from_secs(table_bytes / bytes)
@@ -212,7 +229,7 @@ impl Work {
             return false;
         }
         dead.may_miss.fetch_and(!is_full, Relaxed);
-        if self.find_next(&[], effort, Scope { is_full, has_ranges: true }).is_none() {
+        if self.find_due(&[], effort, Scope { is_full, has_ranges: true }).is_empty() {
             return true;
         }
         let mut is_whole = self.await_snapshots(effort);
@@ -223,14 +240,20 @@ impl Work {
             && (effort >= Effort::Urgent || self.throttle.backlog(db).rate.is_none())
         {
             // Each compaction moves writes nearer to the pairs that they hide, and so corrects the estimates.
-            let Some(piece) = self.find_next(&from, effort, scope) else { return is_whole };
-            if folder::free_bytes(&self.folder) > piece.room_bytes + files::memtable_bytes(db) {
-                self.charged(effort, || self.compact(&piece));
+            let due = self.find_due(&from, effort, scope);
+            let Some(piece) = due.first() else {
+                if is_whole {
+                    *self.owed.lock() = Spans::default();
+                }
+                return is_whole;
+            };
+            if self.has_room_for(piece) {
+                let Some(end) = self.attempt(effort, || self.compact_first(&due)) else { return false };
+                from = end;
             } else {
                 self.state.lock().lacked_room |= effort == Effort::All;
-                is_whole = false;
+                (from, is_whole) = (piece.span.end.clone(), false);
             }
-            from = piece.span.end;
         }
         false
     }
@@ -238,44 +261,95 @@ impl Work {
     /// Returns whether the writes in memory hide enough.
     fn is_flush_due(&self, effort: Effort) -> bool {
         let db = &self.database.db;
-        let size_bytes = files::property(db, properties::LIVE_SST_FILES_SIZE) as f64 * blob_factor(db);
-        effort.is_worth(effort.bytes_of(self.intake.dead.unflushed()) as f64, size_bytes)
+        let size_bytes = db.property(properties::LIVE_SST_FILES_SIZE) as f64 * blob_factor(db);
+        let dead_bytes = effort.bytes_of(self.intake.dead.unflushed()) as f64;
+        dead_bytes >= DEAD_BYTES_MIN && effort.is_worth(dead_bytes, size_bytes)
     }
 
-    /// Returns the first piece that ends behind `from` and is worth a compaction.
-    fn find_next(&self, from: &[u8], effort: Effort, scope: Scope) -> Option<Piece> {
+    /// Returns the pieces that end behind `from`, and the bytes of the top levels.
+    fn pieces_behind(&self, from: &[u8], effort: Effort) -> (Vec<Piece>, u64) {
+        let (db, flushed) = (&self.database.db, self.intake.flushed_sequence.load(Relaxed));
+        let tables = tables::list(db).or_else(|| tables::list(db));
+        let Some(tables) = tables.filter(|_| self.health.check().is_ok()) else { return (Vec::new(), 0) };
+        let hidden = self.intake.dead.hidden_by(&tables, flushed, oldest_snapshot(db));
+        let base_level = files::base_level(db);
+        let mut pieces =
+            pieces::divide(&tables, hidden.into_iter().map(|dead| effort.bytes_of(dead)), base_level);
+        pieces.retain(|piece| piece.span.end.as_slice() > from);
+        let top = tables.iter().filter(|table| pieces::is_on_top(table, base_level));
+        (pieces, top.map(|table| table.size_bytes).sum())
+    }
+
+    /// Returns the pieces that end behind `from` and call for a compaction.
+    fn find_due(&self, from: &[u8], effort: Effort, scope: Scope) -> Vec<Piece> {
+        let Database { db, files, .. } = &*self.database;
+        let (mut pieces, top_bytes) = self.pieces_behind(from, effort);
+        let ranges = if scope.has_ranges { self.intake.dead.ranges.lock().clone() } else { Spans::default() };
+        let is_top_heavy =
+            top_bytes as f64 > TOP_SHARE_MAX * files.spare_bytes(db) as f64 && !files.allow_compactions(db);
+        let (factor, owed) = (blob_factor(db), self.owed.lock().clone());
+        for piece in &mut pieces {
+            piece.dead_bytes += covered_share(db, piece, &ranges) * piece.size_bytes * factor;
+        }
+        let is_worth = |piece: &Piece| effort.is_worth(piece.dead_bytes, piece.size_bytes * factor);
+        // The minimum holds for the sum, because every single piece may be smaller.
+        let gain_bytes: f64 =
+            pieces.iter().filter(|piece| is_worth(piece)).map(|piece| piece.dead_bytes).sum();
+        let is_enough = gain_bytes >= DEAD_BYTES_MIN || effort == Effort::All;
+        pieces.retain(|piece| {
+            let is_owed = owed.overlapping(&piece.span.start, &piece.span.end).next().is_some();
+            (is_enough && is_worth(piece))
+                || ((scope.is_full || is_owed) && piece.may_hold_dead)
+                || (is_top_heavy && piece.is_below_top)
+        });
+        pieces
+    }
+
+    /// Runs a compaction. A later pass repeats one that has met a temporary limit; any other failure is reported.
+    fn attempt<T>(&self, effort: Effort, compact: impl FnOnce() -> Result<T>) -> Option<T> {
+        // A flush that meets a limit poisons the engine.
+        let is_temporary = |error: &Error| {
+            (error.is_limit() || matches!(error, Error::WouldWait)) && self.health.check().is_ok()
+        };
+        match self.charged(effort, compact) {
+            Err(error) if is_temporary(&error) => {
+                self.state.lock().lacked_room |= effort == Effort::All;
+                None
+            }
+            result => self.health.report_later(result),
+        }
+    }
+
+    /// Compacts the first of the pieces that are due, in the way for which the device has room. Returns the key at which to go on.
+    fn compact_first(&self, due: &[Piece]) -> Result<Vec<u8>> {
+        if self.database.files.allow_compactions(&self.database.db) {
+            return self.compact(&due[0].span).map(|()| due[0].span.end.clone());
+        }
+        due.iter().for_each(|piece| self.owed.lock().insert(piece.span.clone()));
+        self.compact_in_steps(&due[0].span, 0)
+    }
+
+    /// Compacts a span whose end is its last key and a zero. After a failure its dead bytes stay in the account.
+    fn compact(&self, span: &Span) -> Result<()> {
         let (db, dead) = (&self.database.db, &self.intake.dead);
-        let flushed = self.intake.flushed_sequence.load(Relaxed);
-        let tables = tables::list(db).or_else(|| tables::list(db))?;
-        let hidden = dead.hidden_by(&tables, flushed, oldest_snapshot(db));
-        self.health.check().ok()?;
-        let ranges = if scope.has_ranges { dead.ranges.lock().clone() } else { Spans::default() };
-        let factor = blob_factor(db);
-        let pieces = pieces::divide(&tables, hidden.into_iter().map(|dead| effort.bytes_of(dead)));
-        pieces.into_iter().filter(|piece| piece.span.end.as_slice() > from).find(|piece| {
-            let size_bytes = piece.size_bytes * factor;
-            let dead_bytes = piece.dead_bytes + covered_share(db, piece, &ranges) * size_bytes;
-            effort.is_worth(dead_bytes, size_bytes) || (scope.is_full && piece.may_hold_dead)
-        })
-    }
-
-    fn compact(&self, piece: &Piece) {
-        let (db, span) = (&self.database.db, &piece.span);
         let sequence = db.latest_sequence_number().min(oldest_snapshot(db));
-        if self.intake.dead.ranges_sequence.load(Relaxed) <= sequence {
-            self.intake.dead.ranges.lock().remove(&span.start, &span.end);
+        let ranges = Vec::from_iter(dead.ranges.lock().overlapping(&span.start, &span.end).cloned());
+        // They go first, so that a range that is deleted meanwhile stays.
+        if dead.ranges_sequence.load(Relaxed) <= sequence {
+            dead.ranges.lock().remove(&span.start, &span.end);
         }
         let mut options = CompactOptions::default();
         // So it needs neither a thread nor room on the disk beyond those of ordinary compactions.
         options.set_exclusive_manual_compaction(true);
         options.set_bottommost_level_compaction(BottommostLevelCompaction::ForceOptimized);
-        // RocksDB includes the end. A failure makes the next write fail.
-        db.compact_range_opt(
-            Some(&span.start),
-            span.end.split_last().map(|(_, last_key)| last_key),
-            &options,
-        );
-        self.intake.dead.forget(span, sequence);
+        let last_key = span.end.split_last().map(|(_, last_key)| last_key);
+        if let Err(failure) = db.compact_keys(&span.start, last_key, &options) {
+            ranges.into_iter().for_each(|range| dead.ranges.lock().insert(range));
+            return Err(error::of(DiskAction::Write, failure));
+        }
+        dead.forget(span, sequence);
+        self.owed.lock().remove(&span.start, &span.end);
+        Ok(())
     }
 
     /// Waits for the end of the snapshots that exist now: a compaction would keep what they show. Returns whether it has come.
@@ -290,7 +364,7 @@ impl Work {
     }
 
     fn await_collection(&self) {
-        while self.steer(Effort::All) == Collection::Running
+        while (self.collect_in_steps(Effort::All) || self.steer(Effort::All) == Collection::Running)
             && self.wait(LOOK_INTERVAL, Effort::All, |_| false)
         {}
         let collection = self.steer(Effort::All);
@@ -301,7 +375,7 @@ impl Work {
         if self.health.check().is_err() {
             return Collection::Needless;
         }
-        self.collector.lock().steer(&self.database.db, &self.folder, effort, !self.rest(effort).is_zero())
+        self.collector.lock().steer(&self.database, effort, !self.rest(effort).is_zero())
     }
 
     /// Waits for a time, and meanwhile measures the samples and steers the collection. Returns `false` at once if the engine stops
@@ -320,7 +394,7 @@ impl Work {
             self.intake.dead.measure(db);
             if self.steer(effort) != Collection::Running {
                 sleep(MEASURE_INTERVAL);
-            } else if files::property(db, properties::NUM_RUNNING_COMPACTIONS) > 0 {
+            } else if db.property(properties::NUM_RUNNING_COMPACTIONS) > 0 {
                 self.charged(effort, || sleep(LOOK_INTERVAL));
             } else {
                 sleep(LOOK_INTERVAL);
@@ -336,12 +410,13 @@ impl Work {
         self.pace.get().filter(|_| effort < Effort::Urgent).map_or(Duration::ZERO, |pace| pace.rest())
     }
 
-    fn charged(&self, effort: Effort, work: impl FnOnce()) {
+    fn charged<T>(&self, effort: Effort, work: impl FnOnce() -> T) -> T {
         let began = Instant::now();
-        work();
+        let result = work();
         if let Some(pace) = self.pace.get() {
             pace.charge(began.elapsed(), effort >= Effort::Urgent);
         }
+        result
     }
 }
 
@@ -352,25 +427,25 @@ impl Effort {
 
     fn is_worth(self, dead_bytes: f64, size_bytes: f64) -> bool {
         match self {
-            Effort::Usual => dead_bytes >= DEAD_BYTES_MIN.max(DEAD_SHARE * size_bytes),
-            Effort::Idle | Effort::Urgent => dead_bytes >= DEAD_BYTES_MIN.max(DEAD_SHARE_URGENT * size_bytes),
+            Effort::Usual => dead_bytes >= DEAD_SHARE * size_bytes,
+            Effort::Idle | Effort::Urgent => dead_bytes >= DEAD_SHARE_URGENT * size_bytes,
             Effort::All => dead_bytes > 0.0,
         }
     }
 }
 
 /// Returns the sequence number of the oldest snapshot, or the greatest one if there is none.
-fn oldest_snapshot(db: &DB) -> u64 {
-    Some(files::property(db, "rocksdb.oldest-snapshot-sequence")).filter(|it| *it > 0).unwrap_or(u64::MAX)
+fn oldest_snapshot(db: &Db) -> u64 {
+    Some(db.property("rocksdb.oldest-snapshot-sequence")).filter(|it| *it > 0).unwrap_or(u64::MAX)
 }
 
 /// Returns the bytes of all files for each byte of the tables.
-fn blob_factor(db: &DB) -> f64 {
-    1.0 + files::blob_bytes(db) as f64 / files::property(db, properties::LIVE_SST_FILES_SIZE).max(1) as f64
+fn blob_factor(db: &Db) -> f64 {
+    1.0 + files::blob_bytes(db) as f64 / db.property(properties::LIVE_SST_FILES_SIZE).max(1) as f64
 }
 
 /// Returns the share of a piece's bytes that lie in deleted ranges.
-fn covered_share(db: &DB, Piece { span, .. }: &Piece, ranges: &Spans) -> f64 {
+fn covered_share(db: &Db, Piece { span, .. }: &Piece, ranges: &Spans) -> f64 {
     let overlapping = ranges.overlapping(&span.start, &span.end);
     let mut asked: Vec<_> = overlapping
         .map(|range| Range::new((&range.start).max(&span.start), (&range.end).min(&span.end)))
@@ -379,7 +454,7 @@ fn covered_share(db: &DB, Piece { span, .. }: &Piece, ranges: &Spans) -> f64 {
         return 0.0;
     }
     asked.push(Range::new(&span.start, &span.end));
-    let mut sizes = db.get_approximate_sizes(&asked);
+    let mut sizes = db.approximate_sizes(&asked);
     let whole_bytes = sizes.pop().unwrap_or(0);
     sizes.iter().sum::<u64>() as f64 / whole_bytes.max(1) as f64
 }

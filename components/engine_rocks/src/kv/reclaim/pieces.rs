@@ -3,6 +3,8 @@
 use super::tables::Table;
 use crate::kv::spans::Span;
 
+const LAST_LEVEL: i32 = 6;
+
 /// The keys of one table of the last level, with those between it and the table before.
 #[derive(Debug, Default)]
 pub(super) struct Piece {
@@ -13,12 +15,14 @@ pub(super) struct Piece {
     pub(super) dead_bytes: f64,
     /// True if it has several tables, or one that may hold tombstones or several writes of a key.
     pub(super) may_hold_dead: bool,
-    /// The bytes that its compaction may write before it frees any.
+    /// True if it has a table that [`is_on_top`].
+    pub(super) is_below_top: bool,
+    /// The bytes that its compaction in [small steps](super::steps) may write before it frees any.
     pub(super) room_bytes: u64,
 }
 
 /// Returns the pieces, ascending. Each table hides the number of bytes at its place.
-pub(super) fn divide(tables: &[Table], hidden: impl IntoIterator<Item = u64>) -> Vec<Piece> {
+pub(super) fn divide(tables: &[Table], hidden: impl IntoIterator<Item = u64>, base_level: i32) -> Vec<Piece> {
     let last_level = tables.iter().map(|table| table.level).max();
     let mut last_keys: Vec<_> =
         tables.iter().filter(|table| Some(table.level) == last_level).map(|table| &table.last_key).collect();
@@ -39,19 +43,19 @@ pub(super) fn divide(tables: &[Table], hidden: impl IntoIterator<Item = u64>) ->
         let place = |key: &Vec<u8>| last_keys.partition_point(|last_key| *last_key < key);
         place(&table.first_key)..=place(&table.last_key)
     };
-    // The tables of level 0 overlap one another, so all of them may be merged with the next level.
-    let next_level = tables.iter().map(|table| table.level).filter(|level| *level > 0).min();
-    let has_level0 = tables.iter().any(|table| table.level == 0);
-    let is_on_top = |table: &Table| has_level0 && (table.level == 0 || Some(table.level) == next_level);
-    let top_bytes: u64 = tables.iter().filter(|table| is_on_top(table)).map(|table| table.size_bytes).sum();
-    pieces.iter_mut().for_each(|piece| piece.room_bytes = top_bytes);
+    // The tables of level 0 overlap one another, so the first step may merge all of them with level 1.
+    let is_in_first_step = |table: &Table| table.level <= 1;
+    let first_bytes =
+        tables.iter().filter(|table| is_in_first_step(table)).map(|table| table.size_bytes).sum();
+    pieces.iter_mut().for_each(|piece| piece.room_bytes = first_bytes);
     for table in tables {
         let its = &mut pieces[places(table)];
         let count = its.len() as f64;
         for piece in its {
             piece.may_hold_dead |= piece.size_bytes > 0.0 || table.sequences.start() != table.sequences.end();
             piece.size_bytes += table.size_bytes as f64 / count;
-            piece.room_bytes += if is_on_top(table) { 0 } else { table.size_bytes };
+            piece.is_below_top |= is_on_top(table, base_level);
+            piece.room_bytes += if is_in_first_step(table) { 0 } else { table.size_bytes };
         }
     }
     for (table, hidden_bytes) in tables.iter().zip(hidden).filter(|(_, bytes)| *bytes > 0) {
@@ -60,6 +64,11 @@ pub(super) fn divide(tables: &[Table], hidden: impl IntoIterator<Item = u64>) ->
         its.iter_mut().for_each(|piece| piece.dead_bytes += share * piece.size_bytes);
     }
     pieces
+}
+
+/// Returns whether a table adds to the size of the next compaction of level 0, and can move further down.
+pub(super) fn is_on_top(table: &Table, base_level: i32) -> bool {
+    table.level <= base_level && table.level < LAST_LEVEL
 }
 
 #[cfg(test)]
@@ -82,13 +91,13 @@ mod tests {
             format!("{start}..{end}: {} {}, room {}", piece.may_hold_dead, piece.dead_bytes, piece.room_bytes)
         };
         assert_eq!(
-            divide(&tables, [500, 1_000]).iter().map(described).collect::<Vec<_>>(),
+            divide(&tables, [500, 1_000], 4).iter().map(described).collect::<Vec<_>>(),
             [
                 r"..c\x00: false 0, room 1000",
                 r"c\x00..f\x00: true 375, room 2000",
                 r"f\x00..x\x00: true 1125, room 3000"
             ]
         );
-        assert!(divide(&[], []).is_empty());
+        assert!(divide(&[], [], 6).is_empty());
     }
 }

@@ -4,8 +4,10 @@
 
 use std::collections::BTreeMap;
 
-use rocksdb::{DB, ReadOptions, ReadTier};
+use rocksdb::{ReadOptions, ReadTier};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+use crate::rocks::Db;
 
 /// The most keys of a sample. Each costs a read.
 pub(super) const KEYS_MAX: usize = 64;
@@ -117,11 +119,11 @@ impl std::ops::AddAssign for Dead {
 }
 
 /// Returns the flushed pair of a key. One that cannot be read counts as none: its readers report the damage.
-pub(super) fn read_old(db: &DB, key: &[u8], blob_bytes_min: u64, neighbours: &mut Vec<u8>) -> OldPair {
+pub(super) fn read_old(db: &Db, key: &[u8], blob_bytes_min: u64, neighbours: &mut Vec<u8>) -> OldPair {
     let mut options = ReadOptions::default();
     options.set_read_tier(ReadTier::Persisted);
     options.fill_cache(false);
-    let Ok(Some(value)) = db.get_pinned_opt(key, &options) else { return OldPair::default() };
+    let Ok(Some(value)) = db.read_value(key, &options) else { return OldPair::default() };
     let (pair, is_in_table) = ([key, &value].concat(), (value.len() as u64) < blob_bytes_min);
     let stored = lz4_flex::block::compress_with_dict(&pair, if is_in_table { neighbours } else { &[] });
     if is_in_table && neighbours.len() + pair.len() <= NEIGHBOURS_BYTES {

@@ -2,7 +2,9 @@
 
 use std::{collections::BTreeMap, ops::RangeInclusive};
 
-use rocksdb::{DB, LiveFile, properties};
+use rocksdb::LiveFile;
+
+use crate::rocks::Db;
 
 pub(super) struct Table {
     pub(super) level: i32,
@@ -14,8 +16,8 @@ pub(super) struct Table {
 }
 
 /// Returns the tables by level and first key; `None` if a flush or a compaction has ended meanwhile.
-pub(super) fn list(db: &DB) -> Option<Vec<Table>> {
-    let text = db.property_value(properties::SSTABLES).ok()??;
+pub(super) fn list(db: &Db) -> Option<Vec<Table>> {
+    let text = db.describe_tables();
     let mut sequences: BTreeMap<_, _> = text.lines().filter_map(parse).collect();
     let table = |file: LiveFile| {
         let number = file.name.trim_matches(|letter: char| !letter.is_ascii_digit()).parse().ok()?;
@@ -27,7 +29,7 @@ pub(super) fn list(db: &DB) -> Option<Vec<Table>> {
             sequences: sequences.remove(&number)?,
         })
     };
-    let mut tables: Vec<_> = db.live_files().ok()?.into_iter().map(table).collect::<Option<_>>()?;
+    let mut tables: Vec<_> = db.live_files().into_iter().map(table).collect::<Option<_>>()?;
     tables.sort_by(|left, right| (left.level, &left.first_key).cmp(&(right.level, &right.first_key)));
     Some(tables)
 }
