@@ -3,6 +3,8 @@
 #[cfg(target_os = "linux")]
 mod device;
 #[cfg(target_os = "linux")]
+mod faults;
+#[cfg(target_os = "linux")]
 mod full_disk;
 mod injector;
 #[cfg(target_os = "linux")]
