@@ -53,6 +53,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         config.boxed(format!(".tikvpb.BatchCommandsRequest.Request.cmd.{arm}"));
     }
     config.boxed(".sheaf.command.v1.Request.command.txn");
+    config.boxed(".sheaf.admin.v1.RecoveryOrder.order.settings");
     for field in pool.all_messages().flat_map(|message| message.fields().collect::<Vec<_>>()) {
         let is_large =
             |it: &MessageDescriptor| ["kvrpcpb.KeyError", "kvrpcpb.LockInfo"].contains(&it.full_name());

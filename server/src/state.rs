@@ -7,7 +7,7 @@ use std::{
 
 use actor::Clock as _;
 use client::Client;
-use engine::StoreIdent;
+use engine::{LogEngine, StoreIdent};
 use net::Certificate;
 use parking_lot::Mutex;
 use placement::{Bootstrapping, PlacementRequest};
@@ -126,6 +126,8 @@ pub(crate) struct State {
 pub(crate) struct Running {
     pub(crate) ident: StoreIdent,
     pub(crate) store: Store,
+    /// The engine that has the rows of the process.
+    pub(crate) log: Arc<dyn LogEngine>,
     pub(crate) load: store::LoadMeter,
     pub(crate) placement: placement::Client,
     pub(crate) transport: GrpcTransport,

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use crate::{
-    ClusterId, Index, KeyRange, PeerId, PeerIdentity, Region, RegionId, StoreId, StoreRecord, Term, WallTime,
+    ClusterId, ClusterSettings, Index, KeyRange, PeerId, PeerIdentity, Region, RegionId, StoreId,
+    StoreRecord, Term, WallTime,
 };
 
 /// The report of one store to an operator who plans the recovery of lost majorities.
@@ -22,6 +23,8 @@ pub struct StoreSurvey {
     pub record: Option<StoreRecord>,
     /// The answers of placement, if this store leads it and has got them.
     pub placement: Option<PlacementSurvey>,
+    /// The newest settings that this store knows, with the table of roles. `None` below cluster version 4.
+    pub settings: Option<Box<ClusterSettings>>,
 }
 
 /// The stores and regions that placement knows. After its own recovery they may be older than those of the surveys.
@@ -90,4 +93,6 @@ pub enum RecoveryOrder {
     Found(Vec<Region>),
     /// Give these survivors the rows that placement has lost. The store that leads placement gets this order.
     Register(Vec<StoreRecord>),
+    /// Keep these settings, which are the newest that any survivor knows.
+    Settings(Box<ClusterSettings>),
 }

@@ -33,6 +33,7 @@ impl From<StoreSurvey> for wire::StoreSurvey {
             peers: each(survey.peers, Into::into),
             record: survey.record.map(Into::into),
             placement: survey.placement.map(Into::into),
+            settings: survey.settings.map(|settings| (*settings).into()),
         }
     }
 }
@@ -50,6 +51,7 @@ impl TryFrom<wire::StoreSurvey> for StoreSurvey {
             peers: all(survey.peers)?,
             record: survey.record.map(TryInto::try_into).transpose()?,
             placement: survey.placement.map(TryInto::try_into).transpose()?,
+            settings: survey.settings.map(TryInto::try_into).transpose()?.map(Box::new),
         })
     }
 }
@@ -129,6 +131,7 @@ impl From<RecoveryOrder> for Order {
             RecoveryOrder::Discard(regions) => Order::Discard(Ids { ids: regions.into_wire() }),
             RecoveryOrder::Found(regions) => Order::Found(Regions { regions: each(regions, Into::into) }),
             RecoveryOrder::Register(stores) => Order::Register(Stores { stores: each(stores, Into::into) }),
+            RecoveryOrder::Settings(settings) => Order::Settings(Box::new((*settings).into())),
         }
     }
 }
@@ -148,6 +151,7 @@ impl TryFrom<wire::RecoveryOrder> for RecoveryOrder {
             Order::Discard(regions) => RecoveryOrder::Discard(each(regions.ids, RegionId)),
             Order::Found(found) => RecoveryOrder::Found(all(found.regions)?),
             Order::Register(unknown) => RecoveryOrder::Register(all(unknown.stores)?),
+            Order::Settings(row) => RecoveryOrder::Settings(Box::new((*row).try_into()?)),
         })
     }
 }

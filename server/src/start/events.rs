@@ -58,6 +58,10 @@ impl PlacementEvents for Events {
         self.state.access.set_settings(settings);
     }
 
+    fn known_settings(&self) -> ClusterSettings {
+        self.state.access.settings.borrow().clone()
+    }
+
     fn on_relayed(&self, change: RelayedChange) {
         self.state.access.record_relayed(change);
     }

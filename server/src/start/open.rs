@@ -179,8 +179,8 @@ impl Parts {
         transport.attach(store.clone());
         transport.set_addresses(self.state.book.addresses());
         let pool = Pool::start(scheduler, &clock, actors).map_err(|error| failed(&error))?;
-        let (load, placement) = (store.meter_load(), client);
-        let running = Running { ident, store, load, placement, transport: transport.clone(), key_mode };
+        let (load, placement, log) = (store.meter_load(), client, Arc::clone(&self.engines.log));
+        let running = Running { ident, store, log, load, placement, transport: transport.clone(), key_mode };
         Ok((Threads { ident, pool }, running, transport))
     }
 }

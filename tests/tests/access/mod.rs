@@ -5,6 +5,7 @@ mod certificates;
 mod files;
 mod forgeries;
 mod intruders;
+mod recovery;
 mod roles;
 mod squatters;
 

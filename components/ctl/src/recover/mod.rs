@@ -130,6 +130,9 @@ async fn apply(changing: &Changing, waiting: &WaitFlags, path: &Path) -> Result<
             print_line(&format!("Every region serves, after {}.", units::about(time)));
             if !plan.is_empty() {
                 print_line("Regions may have a single copy until you start new stores with --join.");
+                print_line(
+                    "Check `sheaf role list` and `sheaf setting list`, and repeat any change that is missing.",
+                );
             }
             print_line("To check it: sheaf recover verify");
             Ok(Code::Done)

@@ -262,7 +262,13 @@ impl World {
                 let page = if is_led { Ok(self.group.page(&after)) } else { Err("not led here".to_owned()) };
                 let now = self.now_of(to);
                 let local = [first(RegionId::PLACEMENT), first(RegionId::FIRST)];
-                self.stores.get_mut(&to).unwrap().placement_leader.on_rows(now, tag, page, &local);
+                self.stores.get_mut(&to).unwrap().placement_leader.on_rows(
+                    now,
+                    tag,
+                    page,
+                    &local,
+                    &types::ClusterSettings::default(),
+                );
             }
             Delivery::Proposed { to, tag, outcome } => {
                 let now = self.now_of(to);

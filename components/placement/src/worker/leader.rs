@@ -29,7 +29,7 @@ impl PlacementWorker {
                 let local = |id| self.store.region(id)?.region.map(|region| Region::clone(&region));
                 let local_regions: Vec<Region> =
                     [RegionId::PLACEMENT, RegionId::FIRST].into_iter().filter_map(local).collect();
-                self.placement_leader.on_rows(now, tag, page, &local_regions);
+                self.placement_leader.on_rows(now, tag, page, &local_regions, &self.events.known_settings());
             }
             LeaderMail::Proposed(tag, outcome) => self.placement_leader.on_proposed(now, tag, outcome),
             LeaderMail::Confirmed(tag, is_confirmed) => self.placement_leader.on_confirmed(tag, is_confirmed),

@@ -72,6 +72,9 @@ pub trait PlacementEvents: Send + Sync {
     /// Called when the settings of the cluster have changed.
     fn on_settings(&self, settings: ClusterSettings);
 
+    /// Returns the newest settings that the process has: from placement, from its disk, or from a recovery.
+    fn known_settings(&self) -> ClusterSettings;
+
     /// Called when another store has asked this one for a change of the cluster.
     fn on_relayed(&self, change: RelayedChange);
 

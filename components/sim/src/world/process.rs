@@ -235,6 +235,10 @@ impl News {
 }
 
 impl PlacementEvents for News {
+    fn known_settings(&self) -> ClusterSettings {
+        self.settings.lock().clone()
+    }
+
     fn on_settings(&self, settings: ClusterSettings) {
         *self.settings.lock() = settings;
     }

@@ -14,10 +14,13 @@ use placement::{
 use proto::admin::{self, recovery_client::RecoveryClient, recovery_server};
 use tokio::{task::spawn_blocking, time::timeout};
 use tonic::{Request, Response, Status, transport::Channel};
-use types::{PlacementSurvey, RecoveryOrder, RecoveryPlan, RegionId, StoreId, StoreSurvey};
+use types::{
+    ClusterSettings, Feature, PlacementSurvey, RecoveryOrder, RecoveryPlan, RegionId, StoreId, StoreSurvey,
+};
 
 use crate::{
     access::audited,
+    local_rows::LocalRows,
     operator::visit_regions,
     service::limits::{FORWARD_TIMEOUT, SURVEY_BYTES_MAX},
     state::{Running, State},
@@ -108,6 +111,23 @@ impl Recovery {
         try_join_all(calls).await?;
         Ok(Some(stage))
     }
+
+    /// Takes the settings of another survivor. They are durable before a survey shows them.
+    async fn keep_settings(&self, settings: ClusterSettings) -> Result<(), Status> {
+        let running = self.running()?;
+        if settings.cluster_id != running.ident.cluster_id || running.store.lost_stores().is_empty() {
+            return Err(refused(
+                "a store takes settings only in a recovery of its own cluster, after the fence",
+            ));
+        }
+        if settings.revision >= self.0.access.settings.borrow().revision {
+            let (log, row) = (Arc::clone(&running.log), settings.clone());
+            let written = spawn_blocking(move || LocalRows::write_settings(&*log, row)).await;
+            written.map_err(unavailable)?.map_err(unavailable)?;
+            self.0.access.set_settings(settings);
+        }
+        Ok(())
+    }
 }
 
 #[tonic::async_trait]
@@ -154,6 +174,8 @@ impl recovery_server::Recovery for Recovery {
         let (store, book) = (running.store.clone(), self.0.book.records());
         let survey = spawn_blocking(move || store.survey(book)).await.map_err(unavailable)?;
         let mut survey = survey.map_err(unavailable)?;
+        let known = self.0.access.settings.borrow().clone();
+        survey.settings = known.cluster_version.has(Feature::RecoveredSettings).then(|| Box::new(known));
         if survey.peers.iter().any(|peer| peer.region_id == RegionId::PLACEMENT && peer.is_serving) {
             // A leader that has just lost its majority does not answer, and the rest of the survey must still arrive.
             let answers = timeout(FORWARD_TIMEOUT / 2, survey_placement(running)).await;
@@ -179,6 +201,8 @@ impl recovery_server::Recovery for Recovery {
                     tracing::info!(%error, "a survivor is not registered yet");
                 }
             }
+        } else if let RecoveryOrder::Settings(settings) = order {
+            self.keep_settings(*settings).await?;
         } else {
             spawn_blocking(move || store.recover(order)).await.map_err(unavailable)?.map_err(refused)?;
         }

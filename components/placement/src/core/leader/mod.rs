@@ -39,7 +39,7 @@ use std::collections::VecDeque;
 use actor::Now;
 use bytes::Bytes;
 use telemetry::names;
-use types::{Instant, PlacementTxn, Region, StoreId, Term};
+use types::{ClusterSettings, Instant, PlacementTxn, Region, StoreId, Term};
 
 use self::{serving::Serving, soft::Soft};
 use super::{
@@ -204,13 +204,14 @@ impl PlacementLeader {
 
     /// Takes the next page of rows, or the reason why it could not be read. An empty page is the last. `local_regions`
     /// are this store's descriptors of the placement group and of the first region, of which the first placement leader
-    /// makes its rows.
+    /// makes its rows. `known` are the settings that this store keeps, which a recovery may have left ahead of the rows.
     pub(crate) fn on_rows(
         &mut self,
         now: Now,
         tag: Tag,
         page: Result<Vec<(Bytes, Bytes)>, String>,
         local_regions: &[Region],
+        known: &ClusterSettings,
     ) {
         let Phase::Loading(loading) = &mut self.phase else { return };
         if loading.reading.take_if(|awaited| *awaited == tag).is_none() {
@@ -225,7 +226,7 @@ impl PlacementLeader {
                 return loading.rows.extend(page);
             }
         };
-        let loaded = Serving::load(&self.identity, self.txn_bytes, tag.term, now, rows, local_regions);
+        let loaded = Serving::load(&self.identity, self.txn_bytes, tag.term, now, rows, local_regions, known);
         self.set_unreadable(loaded.as_ref().err().map(ToString::to_string));
         match loaded {
             Ok(serving) => {

@@ -118,6 +118,7 @@ impl Serving {
         now: Now,
         pairs: Vec<(Bytes, Bytes)>,
         local_regions: &[Region],
+        known: &ClusterSettings,
     ) -> Result<Serving, LoadError> {
         let (mut rows, mut regions, mut tso) = (Vec::new(), Vec::new(), Tso::new(0, now.monotonic));
         for (key, value) in &pairs {
@@ -168,6 +169,8 @@ impl Serving {
         serving.registry.set_recovery_count(recovery_count);
         if !is_bootstrapped {
             serving.bootstrap(&identity.record, local_regions);
+        } else if recovery_count > 0 {
+            serving.recover_settings(known);
         }
         Ok(serving)
     }

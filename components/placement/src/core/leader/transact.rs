@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use actor::Now;
 use bytes::Bytes;
 use telemetry::names;
-use types::{Feature, Pin, Region, RegionId, StoreRecord, StoreState};
+use types::{ClusterSettings, Feature, Pin, Region, RegionId, StoreRecord, StoreState};
 
 use super::{Effect, Tag, serving::Serving};
 use crate::core::{
@@ -18,6 +18,7 @@ use crate::core::{
     limits::{ID_LEASE_COUNT, ID_LEASE_LOW},
     operation::{Operation, Seen},
     protocol::{Caller, Response},
+    recovery::newer_settings,
     registry::Change,
     request::{Call, LeaderCall, RelayedChange},
     rows::Row,
@@ -151,6 +152,19 @@ impl Serving {
             txn.write(&Row::Region(region.id, Some(region.clone())));
         }
         self.in_flight = Some(txn);
+    }
+
+    /// Drafts the settings that a recovery has lost from the rows. They hold at once, because they were committed before, and
+    /// no store may get the older ones meanwhile.
+    pub(super) fn recover_settings(&mut self, known: &ClusterSettings) {
+        let Some(settings) = newer_settings(&self.settings, known) else { return };
+        tracing::info!(
+            revision = settings.revision,
+            "placement takes the roles and settings that the survivors have kept"
+        );
+        let mut txn = Transaction { next_id: self.ids.next_row, ..Transaction::default() };
+        txn.add(Row::Settings(settings.clone()));
+        (self.settings, self.in_flight) = (settings, Some(txn));
     }
 
     /// Proposes the next transaction, if none is under way and there is something to write.

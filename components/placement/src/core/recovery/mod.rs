@@ -9,14 +9,16 @@
 //! - Only keys that the plan names can lose writes.
 //! - No two regions serve one key: an outdated region is never forced. A region counts with the keys that its log leads to.
 //! - Every survivor is surveyed, and has a row in placement before a region of clients is forced.
+//! - Every survivor has the newest settings of any survivor before the placement group is forced. So whichever of them leads
+//!   placement finds those that its log lacks ([`newer_settings`]), and never sends an older table of roles.
 
 mod remains;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use types::{
-    ClusterId, Epoch, KeyRange, PeerId, PeerIdentity, PeerRole, PlacementSurvey, RecoveryOrder, RecoveryPlan,
-    Region, RegionId, StoreId, StoreRecord, StoreSurvey,
+    ClusterId, ClusterSettings, Epoch, KeyRange, PeerId, PeerIdentity, PeerRole, PlacementSurvey,
+    RecoveryOrder, RecoveryPlan, Region, RegionId, StoreId, StoreRecord, StoreSurvey,
 };
 
 use self::remains::{Remains, Remnant};
@@ -129,6 +131,13 @@ pub fn next_step(plan: &RecoveryPlan, surveys: &[StoreSurvey]) -> Result<Step, R
     }
     // 3. The placement group gets a leader, and learns of the survivors that have joined behind its log.
     if !group.is_serving() {
+        let orders = spread_settings(surveys);
+        if !orders.is_empty() {
+            return Ok(Step::Order {
+                stage: "the survivors take the newest roles and settings".to_owned(),
+                orders,
+            });
+        }
         return Ok(Step::Order {
             stage: "the placement group has no leader yet".to_owned(),
             orders: force(plan, &[group]),
@@ -192,6 +201,32 @@ pub fn coverage(surveys: &[StoreSurvey]) -> Coverage {
 #[must_use]
 pub fn may_lack_survivors(book: &[StoreRecord], lost: &[StoreId]) -> bool {
     book.iter().any(|record| lost.contains(&record.id))
+}
+
+/// Returns the settings that replace the `row` of a recovered placement group, if its leader's store has `known` newer ones.
+///
+/// A store knows only committed settings. They also win at the same revision: the forced log may end with a change that was
+/// never committed, and whose revision the lost majority gave to another. The safe points stay, because they must not lie
+/// above the timestamps of the same log.
+#[must_use]
+pub fn newer_settings(row: &ClusterSettings, known: &ClusterSettings) -> Option<ClusterSettings> {
+    let is_of_cluster = (known.cluster_id, known.key_mode) == (row.cluster_id, row.key_mode);
+    let newer = ClusterSettings { safe_points: row.safe_points.clone(), ..known.clone() };
+    (is_of_cluster && known.revision >= row.revision && newer != *row).then_some(newer)
+}
+
+/// Returns the orders for the survivors that lack the newest settings. A survey has settings only once a version with this order
+/// is active, so a survivor that has missed the upgrade knows the order too.
+fn spread_settings(surveys: &[StoreSurvey]) -> Vec<(StoreId, RecoveryOrder)> {
+    let known = surveys.iter().filter_map(|survey| survey.settings.as_ref());
+    let Some(newest) = known.max_by_key(|settings| settings.revision) else { return Vec::new() };
+    let is_behind =
+        |survey: &&StoreSurvey| survey.settings.as_ref().is_none_or(|own| own.revision < newest.revision);
+    surveys
+        .iter()
+        .filter(is_behind)
+        .map(|survey| (survey.store_id, RecoveryOrder::Settings(newest.clone())))
+        .collect()
 }
 
 /// Returns the store that leads placement, and placement's answers.

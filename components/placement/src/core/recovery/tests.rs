@@ -20,6 +20,7 @@ impl Survivors {
             heard_stores: Vec::new(),
             peers: Vec::new(),
             record: Some(StoreRecord { id: StoreId(id), ..StoreRecord::default() }),
+            settings: None,
             placement: (id == 1)
                 .then(|| PlacementSurvey { stores: (1..=5).map(StoreId).collect(), regions: Vec::new() }),
         };
@@ -214,4 +215,40 @@ fn a_region_serves_only_if_placement_sends_clients_to_it() {
     assert_eq!(coverage(&survivors.0).unserved, []);
     survivors.known().stores.retain(|id| *id != StoreId(2));
     assert_eq!(coverage(&survivors.0).unserved, [RegionId(7)], "its store has no address");
+}
+
+/// Returns settings in which one name is revoked.
+fn revoking(name: &str, revision: u64) -> ClusterSettings {
+    let grants = [(name.to_owned(), types::Rights { role: None, prefixes: Vec::new() })].into();
+    ClusterSettings { cluster_id: CLUSTER, grants, revision, ..ClusterSettings::default() }
+}
+
+#[test]
+fn every_survivor_has_the_newest_settings_before_placement_is_forced() {
+    let mut survivors = Survivors::new();
+    survivors.hold(1, ("", ""), 1, &[1, 3, 4]);
+    let (plan, newest) = (survivors.plan().unwrap(), Box::new(revoking("shop", 5)));
+    survivors.fence();
+    survivors.0[1].settings = Some(newest.clone());
+    for own in [None, Some(Box::new(revoking("mallory", 4)))] {
+        survivors.0[0].settings = own;
+        assert_eq!(survivors.orders(&plan), [(StoreId(1), RecoveryOrder::Settings(newest.clone()))]);
+    }
+    survivors.0[0].settings = Some(newest);
+    assert_eq!(survivors.forced(&plan), [(1, 1)]);
+}
+
+#[test]
+fn known_settings_replace_a_row_that_is_older_or_was_never_committed() {
+    let mut known = revoking("shop", 5);
+    known.safe_points.txn = types::txn::Timestamp(9);
+    for (revision, wanted) in [(4, Some(revoking("shop", 5))), (5, Some(revoking("shop", 5))), (6, None)] {
+        assert_eq!(newer_settings(&revoking("mallory", revision), &known), wanted);
+    }
+    assert_eq!(newer_settings(&revoking("shop", 5), &known), None, "they are taken once");
+    assert_eq!(
+        newer_settings(&revoking("shop", 0), &ClusterSettings::default()),
+        None,
+        "the store knows none"
+    );
 }

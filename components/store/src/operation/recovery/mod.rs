@@ -30,8 +30,8 @@ impl Store {
                 }
             }
             RecoveryOrder::Discard(regions) => regions.into_iter().for_each(|id| self.discard(id)),
-            RecoveryOrder::Register(_) => {
-                return Err(Error::Invalid("placement registers stores".to_owned()));
+            RecoveryOrder::Register(_) | RecoveryOrder::Settings(_) => {
+                return Err(Error::Invalid("this order concerns no peer".to_owned()));
             }
             RecoveryOrder::Found(regions) => {
                 for region in regions {

@@ -30,6 +30,7 @@ impl Store {
             peers: self.survey_peers()?,
             record,
             placement: None,
+            settings: None,
         })
     }
 

@@ -95,7 +95,13 @@ impl Bench {
             Effect::ReadRows { tag, after } => {
                 let is_led = tag.term == group.term && !group.is_unconfirmed;
                 let page = if is_led { Ok(group.page(&after)) } else { Err("not led here".to_owned()) };
-                self.placement_leader.on_rows(self.now, tag, page, &[first(1), first(2)]);
+                self.placement_leader.on_rows(
+                    self.now,
+                    tag,
+                    page,
+                    &[first(1), first(2)],
+                    &ClusterSettings::default(),
+                );
             }
             Effect::Confirm(tag) => {
                 self.placement_leader.on_confirmed(tag, tag.term == group.term && !group.is_unconfirmed);
