@@ -70,6 +70,10 @@ pub(crate) const LEDGER_PART: u64 = 16;
 /// A peer that a leader has not heard for this long is reported as down.
 pub(crate) const PEER_DOWN_AFTER: Duration = Duration::from_secs(10);
 
+/// The time for which a leader commits none of its entries before it reports the peers that lack them as behind. Like a lane,
+/// it may need three repetitions of a lost packet.
+pub(crate) const COMMIT_OVERDUE_AFTER: Duration = LANE_STUCK_AFTER;
+
 /// The time for which a write waits for its outcome after its leader has lost the leadership. The next leader is elected
 /// by then, and has committed or replaced the write. Clients wait at least two seconds for an answer.
 pub(crate) const SETTLE_TIMEOUT: Duration = Duration::from_secs(1);

@@ -11,7 +11,7 @@ use types::{Epoch, Index, Instant, LeaderReport, PeerId, Region, RegionSize, Ter
 
 use super::Peer;
 use crate::{
-    limits::{PEER_DOWN_AFTER, REPORT_LOOK_INTERVAL},
+    limits::{COMMIT_OVERDUE_AFTER, PEER_DOWN_AFTER, REPORT_LOOK_INTERVAL},
     ports::LeadChanges,
 };
 
@@ -39,6 +39,36 @@ struct Commits {
     /// A peer that was behind or down has caught up with this one.
     newer: Index,
     newer_at: Instant,
+    /// The time since which the entry after `newer` waits for its commit.
+    waits_since: Option<Instant>,
+}
+
+impl Commits {
+    /// Returns the indexes after a look at the leader's commit index and last index.
+    fn after(known: Option<Commits>, now: Instant, commit: Index, last: Index) -> Commits {
+        if let Some(known) = known.filter(|known| now.since(known.newer_at) < REPORT_LOOK_INTERVAL) {
+            return known;
+        }
+        let waited_since = known.filter(|known| known.newer == commit).and_then(|known| known.waits_since);
+        Commits {
+            older: known.map_or(commit, |known| known.newer),
+            newer: commit,
+            newer_at: now,
+            waits_since: (commit < last).then(|| waited_since.unwrap_or(now)),
+        }
+    }
+
+    /// Returns the index that a peer needs not to be behind. If nothing commits, every peer has all that is committed, so the
+    /// first entry that waits is the measure.
+    fn needed(self, was_troubled: bool) -> Index {
+        if self.waits_since.is_some_and(|since| self.newer_at.since(since) >= COMMIT_OVERDUE_AFTER) {
+            self.newer.next()
+        } else if was_troubled {
+            self.newer
+        } else {
+            self.older
+        }
+    }
 }
 
 impl Reported {
@@ -67,13 +97,8 @@ impl Peer {
         let region = Arc::clone(region);
         let reported = reported.filter(|reported| reported.term == term);
         let since = reported.map_or(now, |reported| reported.since);
-        let commit = self.group.commit_index();
-        let commits = match reported.map(|reported| reported.commits) {
-            Some(known) if now.since(known.newer_at) < REPORT_LOOK_INTERVAL => known,
-            known => {
-                Commits { older: known.map_or(commit, |known| known.newer), newer: commit, newer_at: now }
-            }
-        };
+        let known = reported.map(|reported| reported.commits);
+        let commits = Commits::after(known, now, self.group.commit_index(), self.group.last().index);
         let (down_peers, pending_peers) = self.troubled_peers(now, since, commits);
         let troubled_peers = (down_peers.len() + pending_peers.len() > 0)
             .then(|| Box::new([down_peers.clone(), pending_peers.clone()]));
@@ -145,9 +170,7 @@ impl Peer {
                 .any(|ids| ids.contains(&id))
         };
         let is_pending = |peer: &&PeerStatus| match peer.replication {
-            Replication::Replicate => {
-                peer.match_index < if was_troubled(peer.id) { commits.newer } else { commits.older }
-            }
+            Replication::Replicate => peer.match_index < commits.needed(was_troubled(peer.id)),
             Replication::Probe => !is_new || peer.next_index <= commits.older,
             Replication::Snapshot => true,
         };
