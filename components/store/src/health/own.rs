@@ -84,6 +84,10 @@ pub struct StoreCondition {
     pub clock_offset_ms: i64,
     /// The other stores whose heartbeats do not arrive.
     pub suspected: Vec<StoreId>,
+    /// The members that are silent right now, or with which appends are stuck in either direction.
+    pub unreachable: Vec<StoreId>,
+    /// The members that have not confirmed this store's directory, although it votes.
+    pub missing_witnesses: Vec<StoreId>,
     /// The other stores whose last heartbeat has named reasons to lead nothing.
     pub unfit_stores: Vec<(StoreId, Unfitness)>,
     /// True while the store refuses requests because no other store has confirmed its clock.

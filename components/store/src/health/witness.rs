@@ -5,6 +5,7 @@
 //! - Each store remembers the last mark of every other one, and returns it with its heartbeats.
 //! - A store that lacks a returned mark ends, and its directory never opens again.
 //! - A store that starts takes no message of Raft until its witnesses have spoken, are known to be down, or have had time to.
+//! - If it votes without one of them, it says so until that one has spoken.
 //! - It tells a witness no new mark before it has checked the old one.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -49,7 +50,12 @@ struct SyncMarks {
     save_at: Instant,
     /// The stores whose memory of this one has been checked.
     checked: BTreeSet<StoreId>,
+    /// The stores that may remember an earlier run.
+    witnesses: BTreeSet<StoreId>,
+    /// Those that have not spoken, and are not known to be down.
     awaited: BTreeSet<StoreId>,
+    /// True while the last word of the log is that witnesses are missing.
+    has_warned: bool,
     started_at: Instant,
     is_outdated: bool,
 }
@@ -125,6 +131,7 @@ impl Witnesses {
             log.write(&LogBatch { local_rows, ..LogBatch::default() }, false)?;
         }
         marks.awaited.extend(marks.others.keys());
+        marks.witnesses.clone_from(&marks.awaited);
         *self.0.lock() = marks;
         Ok(())
     }
@@ -168,6 +175,32 @@ impl Witnesses {
         self.0.lock().awaited.retain(|id| !is_gone(*id));
     }
 
+    /// Returns the witnesses without which this store votes, and logs when that begins and ends.
+    pub(crate) fn report_missing(&self, now: Instant, is_member: impl Fn(StoreId) -> bool) -> Vec<StoreId> {
+        let mut marks = self.0.lock();
+        // Stores that start together refuse each other's first connections, which is worth no warning.
+        let is_due = now.since(marks.started_at) >= WITNESS_WAIT && matches!(marks.part(now), Part::Full);
+        if !is_due || marks.is_outdated {
+            return Vec::new();
+        }
+        let missing: Vec<_> =
+            marks.witnesses.difference(&marks.checked).copied().filter(|id| is_member(*id)).collect();
+        let had_warned = std::mem::replace(&mut marks.has_warned, !missing.is_empty());
+        drop(marks);
+        match (had_warned, missing.is_empty()) {
+            (false, false) => tracing::warn!(
+                witnesses = ?Vec::from_iter(missing.iter().map(|id| id.0)),
+                "this store votes although not every witness has confirmed its data directory: \
+                 if that was restored from a snapshot or a copy, stop the store now"
+            ),
+            (true, true) => {
+                tracing::info!(name: telemetry::EVENT, "no witness of this store's data directory is missing any more");
+            }
+            (false, true) | (true, false) => {}
+        }
+        missing
+    }
+
     /// Takes the marks in another store's messages. Returns the part that its peers may take in their regions.
     pub(crate) fn hear(
         &self,
@@ -183,11 +216,7 @@ impl Witnesses {
         }
         messages.iter().for_each(|message| marks.take(from, message));
         if !marks.is_outdated {
-            return match now.since(marks.started_at) {
-                waited if marks.awaited.is_empty() || waited >= WITNESS_WAIT_TO_VOTE => Part::Full,
-                waited if waited >= WITNESS_WAIT => Part::Follower,
-                _ => Part::None,
-            };
+            return marks.part(now);
         }
         marks.checked.clear();
         drop(marks);
@@ -202,6 +231,14 @@ impl Witnesses {
 }
 
 impl SyncMarks {
+    fn part(&self, now: Instant) -> Part {
+        match now.since(self.started_at) {
+            waited if self.awaited.is_empty() || waited >= WITNESS_WAIT_TO_VOTE => Part::Full,
+            waited if waited >= WITNESS_WAIT => Part::Follower,
+            _ => Part::None,
+        }
+    }
+
     fn take(&mut self, from: StoreId, message: &StoreMessage) {
         let told = match message {
             StoreMessage::Raft(envelope) => envelope.sync_mark.as_deref().copied(),

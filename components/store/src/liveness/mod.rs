@@ -255,10 +255,15 @@ impl Liveness {
             self.stores.iter().filter(|(_, store)| store.is_suspected()).map(|(id, _)| *id).collect();
         metrics::gauge!(names::STORE_SUSPECTED).set(suspected.len() as f64);
         let others = self.stores.iter().map(|(id, store)| (*id, store.unfitness));
+        let is_member = |id: StoreId| self.stores.get(&id).is_some_and(|store| store.is_member);
+        let unreachable =
+            self.stores.iter().filter(|(_, it)| it.is_member && (it.is_silent(now) || it.link.is_stuck()));
         *self.parts.health.condition.lock() = StoreCondition {
             unfitness: self.fitness.unfitness,
             clock_offset_ms: self.clock.offset_ms(),
             suspected,
+            unreachable: unreachable.map(|(id, _)| *id).collect(),
+            missing_witnesses: self.parts.witnesses.report_missing(now, is_member),
             unfit_stores: others.filter(|(_, unfitness)| !unfitness.is_fit()).collect(),
             is_time_doubted: self.clock.is_doubted(now),
             delays: self.stores.iter().flat_map(|(id, store)| store.link.delays(now, *id)).collect(),

@@ -10,6 +10,7 @@ use crate::{
     FIRST,
     cluster::{Cluster, to_peers},
     damage::ended,
+    logs::Lines,
     quarantine::three_voters,
 };
 
@@ -42,6 +43,39 @@ fn a_leader_that_leaves_does_not_wait_for_an_unfit_transferee() {
     assert_eq!(cluster.region(SECOND).configuration().voters.len(), 2);
 }
 
+fn reported_behind(cluster: &Cluster) -> Vec<PeerId> {
+    let changes = cluster.placement.changes.lock().expect("no test panics here");
+    let last = changes.iter().flat_map(|it| &it.leads).rfind(|it| it.region.id == RegionId::FIRST);
+    last.expect("it has reported").pending_peers.clone()
+}
+
+#[test]
+fn a_leader_that_cannot_commit_reports_the_followers_that_it_waits_for() {
+    let mut cluster = three_voters(ClusterVersion::LATEST);
+    cluster.advance(WHILE);
+    [SECOND, THIRD].into_iter().for_each(|id| cluster.hang(id, "log-writer"));
+    let write = cluster.start_put(FIRST, "a", "2");
+    cluster.advance(WHILE);
+    assert_eq!(reported_behind(&cluster), [PeerId(2_001), PeerId(2_002)]);
+    [SECOND, THIRD].into_iter().for_each(|id| cluster.resume(id, "log-writer"));
+    cluster.advance(WHILE);
+    assert_eq!((cluster.finish(write), reported_behind(&cluster)), (Ok(Outcome::Done), vec![]));
+}
+
+#[test]
+fn both_ends_of_a_stuck_lane_call_the_other_unreachable() {
+    let mut cluster = three_voters(ClusterVersion::LATEST);
+    let unreachable =
+        |cluster: &Cluster| [FIRST, SECOND, THIRD].map(|id| cluster.store(id).condition().unreachable);
+    cluster
+        .lose(|from, to, message| (from, to) == (SECOND, THIRD) && matches!(message, StoreMessage::Probe(_)));
+    cluster.advance(2 * WHILE);
+    assert_eq!(unreachable(&cluster), [vec![], vec![THIRD], vec![SECOND]]);
+    cluster.lose_nothing();
+    cluster.advance(2 * WHILE);
+    assert!(unreachable(&cluster).iter().all(Vec::is_empty));
+}
+
 #[test]
 fn a_follower_that_answers_and_lacks_entries_is_reported_as_behind() {
     let mut cluster = three_voters(ClusterVersion::LATEST);
@@ -50,9 +84,7 @@ fn a_follower_that_answers_and_lacks_entries_is_reported_as_behind() {
             assert_eq!(cluster.put(FIRST, "a", "2"), Ok(Outcome::Done));
             cluster.advance(WHILE / 8);
         }
-        let changes = cluster.placement.changes.lock().expect("no test panics here");
-        let last = changes.iter().flat_map(|it| &it.leads).rfind(|it| it.region.id == RegionId::FIRST);
-        last.expect("it has reported").pending_peers.clone()
+        reported_behind(cluster)
     };
     cluster.hang(THIRD, "log-writer");
     assert_eq!(pending_after_writes(&mut cluster), [PeerId(2_002)]);
@@ -111,6 +143,30 @@ fn an_older_directory_waits_for_a_slow_witness_of_its_last_acknowledgement_and_e
         let (_, reason) = ended(|| cluster.advance(WHILE));
         assert!(reason.contains("is an older copy: store 1000 knows"), "{reason}");
     }
+}
+
+#[test]
+fn a_store_that_votes_without_a_witness_says_so_until_that_has_spoken() {
+    let lines = Lines::of(|| {
+        let mut cluster = three_voters(ClusterVersion::LATEST);
+        let missing_after = |cluster: &mut Cluster, time| {
+            cluster.advance(time);
+            cluster.store(SECOND).condition().missing_witnesses
+        };
+        assert_eq!(missing_after(&mut cluster, WHILE), []);
+        let disk = cluster.kill(SECOND);
+        cluster.cut(FIRST);
+        cluster.revive(SECOND, disk);
+        assert_eq!(missing_after(&mut cluster, 2 * WHILE), [], "it does not vote yet");
+        assert_eq!(missing_after(&mut cluster, WHILE), [FIRST]);
+        cluster.heal(FIRST);
+        assert_eq!(missing_after(&mut cluster, WHILE), []);
+    });
+    let said = Vec::from_iter(lines.iter().filter(|line| line.contains("data directory")));
+    assert!(
+        matches!(said[..], [warning, end] if warning.contains("WARN") && warning.contains("witnesses=[1000]") && end.contains("any more")),
+        "{said:#?}"
+    );
 }
 
 #[test]
