@@ -13,7 +13,7 @@ use crate::fields::{Value, next_field};
 pub const REQUEST_ITEMS_BYTES_MAX: usize = 16 << 20;
 
 /// The greatest size in memory of an item of a repeated field.
-const ITEM_BYTES_MAX: usize = 1 << 10;
+const ITEM_BYTES_MAX: usize = 1_280;
 
 /// The least size of an item on the wire: the number of its field, and its length.
 const ITEM_WIRE_BYTES_MIN: usize = 2;

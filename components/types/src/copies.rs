@@ -34,6 +34,8 @@ pub enum Objection {
     NoMajority,
     #[error("most of the voters that it would keep are silent or behind")]
     NoMajorityLeft,
+    #[error("the voters that it would keep cannot reach each other: `sheaf check` names the broken links")]
+    Disconnected,
     #[error("it would keep no copy that is heard, whole and up to date")]
     LastCopy,
     #[error("it would have to rely on its copy on store {0}, which is silent, behind or damaged")]

@@ -198,9 +198,10 @@ impl Fault {
     #[must_use]
     pub fn stops_writes(self, region_id: RegionId) -> bool {
         match self {
-            Fault::Leaving | Fault::Damaged | Fault::ReadsStuck => false,
+            // A store that is cut off may still have the links that the region needs: ask `Links`.
+            Fault::Leaving | Fault::Damaged | Fault::ReadsStuck | Fault::CutOff => false,
             Fault::Full => region_id != RegionId::PLACEMENT,
-            Fault::Stuck | Fault::CutOff => true,
+            Fault::Stuck => true,
         }
     }
 }

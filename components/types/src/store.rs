@@ -367,4 +367,6 @@ pub struct StoreStatus {
     pub obstacle: String,
     /// The load, for people, that overloads the store and that no split can divide. Empty: there is none.
     pub hot_spot: String,
+    /// The stores with which it has no working link, by its last report.
+    pub unreachable: Vec<StoreId>,
 }

@@ -67,6 +67,8 @@ pub enum Feature {
     RangeRequests,
     /// The flag in store heartbeats with which a store that is out of disk space refuses entries.
     EntryRefusals,
+    /// The unreachable stores in a store's report, and the missing witnesses in its vitals.
+    LinkReports,
     /// The settings in the surveys of a recovery, and the order that gives every survivor the newest ones.
     RecoveredSettings,
 }
@@ -101,7 +103,7 @@ impl Feature {
             | Feature::WorkingRoom
             | Feature::RangeRequests
             | Feature::Probes => ClusterVersion(3),
-            Feature::EntryRefusals | Feature::RecoveredSettings => ClusterVersion(4),
+            Feature::EntryRefusals | Feature::LinkReports | Feature::RecoveredSettings => ClusterVersion(4),
         }
     }
 }

@@ -25,7 +25,7 @@ messages! {
     Drain => wire::Drain { operation_id, author, began as began_at_millis, peer_count, kept_count }
     StoreStatus => wire::StoreView {
         record as store if has_id, load as stats, last_heard as last_report_at_millis, is_live as is_alive, obstacle,
-        hot_spot,
+        hot_spot, unreachable as unreachable_store_ids,
     }
 }
 

@@ -98,6 +98,7 @@ pub(super) fn live_store(record: &StoreRecord, own: StoreId, condition: &StoreCo
     LiveStore {
         unfitness: unfit.find(|(id, _)| *id == record.id).map(|(_, reasons)| reasons).unwrap_or_default(),
         is_doubted: condition.suspected.contains(&record.id),
+        unreachable: if record.id == own { condition.unreachable.clone() } else { Vec::new() },
         zone: zone.to_owned(),
     }
 }
@@ -123,6 +124,9 @@ impl Stores {
         let live = self.statuses.iter().filter(|status| status.is_live).map(|status| {
             let mut store = live_store(&status.record, running.ident.store_id, &condition);
             store.is_doubted |= status.load.is_some_and(|load| load.diverged_region_count > 0);
+            if status.record.id != running.ident.store_id {
+                store.unreachable.clone_from(&status.unreachable);
+            }
             (status.record.id, store)
         });
         Conditions { live: live.collect(), copies_wanted: copies_wanted(state, running, voter_count) }

@@ -92,7 +92,12 @@ pub(super) mod tests {
     /// Returns three live stores, of which `unfit` have a reason.
     fn with(reason: Reason, unfit: &[u64]) -> Conditions {
         let bits = |id| if unfit.contains(&id) { reason as u32 } else { 0 };
-        let store = |id| LiveStore { unfitness: Unfitness::from_bits(bits(id)), ..LiveStore::default() };
+        let stuck = |id| (1..=3).filter(|_| bits(id) == Reason::LinksStuck as u32).map(StoreId).collect();
+        let store = |id| LiveStore {
+            unfitness: Unfitness::from_bits(bits(id)),
+            unreachable: stuck(id),
+            ..LiveStore::default()
+        };
         conditions([1, 2, 3].map(|id| (id, store(id))))
     }
 
@@ -123,6 +128,24 @@ pub(super) mod tests {
         assert_eq!(problems(Reason::DiskFull, &[1, 2, 3], 1), [FewCopies]);
         assert_eq!(problems(Reason::LogStuck, &[2, 3], 1), [NoWrites, FewCopies]);
         assert_eq!(problems(Reason::Damaged, &[2, 3], 2), [FewCopies], "the leader reads");
+    }
+
+    #[test]
+    fn writes_need_the_links_from_the_leader_to_a_quorum_and_no_others() {
+        let is_writable =
+            |all: &Conditions, stores| !all.judge(&route(2, stores)).problems.contains(&NoWrites);
+        // Entries do not pass between two sites. The stores of the small one blame themselves.
+        let small = LiveStore {
+            unfitness: Unfitness::default().and(Reason::LinksStuck, true),
+            unreachable: [1, 2, 3].map(StoreId).into(),
+            ..LiveStore::default()
+        };
+        let mut all =
+            conditions((1..=5).map(|id| (id, if id > 3 { small.clone() } else { LiveStore::default() })));
+        assert!(is_writable(&all, &[4, 5, 1]) && is_writable(&all, &[1, 2, 4]));
+        assert!(!is_writable(&all, &[1, 4, 5]) && !is_writable(&all, &[4, 1, 2]));
+        all.live.get_mut(&StoreId(2)).unwrap().unfitness = Unfitness::default().and(Reason::DiskFull, true);
+        assert!(!is_writable(&all, &[1, 2, 4]), "the only follower in reach is full");
     }
 
     #[test]

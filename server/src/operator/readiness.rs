@@ -2,11 +2,11 @@
 
 use std::sync::atomic::Ordering;
 
-use placement::GetCluster;
+use placement::{GetAllStores, GetCluster};
 use store::{Reason, StoreCondition};
-use types::{PeerRole, RegionId, StoreState};
+use types::{Links, PeerRole, RegionId, RegionRoute, StoreId, StoreState};
 
-use super::{health::Fault, regions::visit_regions};
+use super::{cluster::Stores, health::Fault, regions::visit_regions};
 use crate::state::{Phase, Running, State};
 
 /// The name of each check, and true if the store passes it.
@@ -25,20 +25,45 @@ pub(crate) async fn readiness(state: &State) -> Checks {
     // A full store cannot catch up before deletions reach it.
     let is_current = condition.unfitness.has(Reason::DiskFull)
         || state.has_caught_up.load(Ordering::Relaxed)
-        || (is_leader_known && has_caught_up(running).await);
+        || (is_leader_known && has_caught_up(state, running).await);
     state.has_caught_up.fetch_or(is_current, Ordering::Relaxed);
     checks(state.phase(), &condition, is_leader_known, is_current)
 }
 
-/// Returns whether no leader waits for a voter on this store. Damage has a check of its own, and a dispute is not this store's.
-async fn has_caught_up(running: &Running) -> bool {
+/// Returns whether no leader waits for a voter on this store, and no other store is needed only for this one's broken links.
+/// Damage has a check of its own, and a dispute is not this store's.
+///
+/// A rolling restart waits for this. It is not asked again later: one bad port breaks a link of every store, and a load balancer
+/// would be left with none.
+async fn has_caught_up(state: &State, running: &Running) -> bool {
+    // No hellos: they would take a store behind a broken link for dead.
+    let Ok(statuses) = running.call(GetAllStores { has_removed: false }).await else { return false };
+    let voter_count = state.access.settings.borrow().voter_count;
+    let conditions = Stores { statuses, is_from_memory: false }.conditions(state, running, voter_count);
     let mut is_current = true;
     let visited = visit_regions(running, |route| {
         let own = route.region.find_peer_on(running.ident.store_id).filter(|it| it.role != PeerRole::Learner);
         is_current &=
             own.as_ref().map(route.copies(|_| true).facts).is_none_or(|it| it.is_heard && it.is_current);
+        is_current &= own.is_none_or(|own| !lacks_link(own.store_id, &route, &conditions.links()));
     });
     visited.await.is_ok() && is_current
+}
+
+/// Returns whether a region cannot spare some store, but could if all links of this one worked. A store that the leader does not
+/// reach either may be down, which is not this one's fault.
+fn lacks_link(own: StoreId, route: &RegionRoute, links: &Links<impl Fn(StoreId, StoreId) -> bool>) -> bool {
+    let copies =
+        route.copies(|id| id == own || route.leader.is_some_and(|leader| links.connect(leader.store_id, id)));
+    let fixed = Links {
+        reports_broken: |one: StoreId, other: StoreId| {
+            one != own && other != own && !links.connect(one, other)
+        },
+    };
+    copies
+        .peers
+        .iter()
+        .any(|peer| !links.can_spare(&copies, peer.store_id) && fixed.can_spare(&copies, peer.store_id))
 }
 
 /// Returns false also if the store only remembers a leader: that one is suspected, or has lost its majority.
@@ -81,7 +106,7 @@ mod tests {
     use store::{Reason, Unfitness};
 
     use super::*;
-    use crate::testing::documented;
+    use crate::{operator::health::tests::route, testing::documented};
 
     /// Returns the answer as docs/reference/health.md writes it: the code, and the first check that fails.
     fn answer(phase: Phase, condition: &StoreCondition) -> String {
@@ -123,5 +148,19 @@ mod tests {
             assert_eq!(answer(phase, &StoreCondition::default()), row[3], "{phase:?}");
             assert_eq!(row[1].ends_with(phase.text()), matches!(phase, Phase::Opening | Phase::Starting));
         }
+    }
+
+    #[test]
+    fn a_store_has_not_caught_up_while_another_is_needed_for_its_broken_link() {
+        let lacking = |stores: &[u64], broken: &[(u64, u64)]| {
+            let links =
+                Links { reports_broken: |one: StoreId, other: StoreId| broken.contains(&(one.0, other.0)) };
+            Vec::from_iter(
+                stores.iter().copied().filter(|id| lacks_link(StoreId(*id), &route(2, stores), &links)),
+            )
+        };
+        assert_eq!(lacking(&[1, 2, 3], &[(2, 3)]), [2, 3]);
+        assert_eq!(lacking(&[1, 2, 3], &[(1, 3), (2, 3)]), [3], "to the others, store 3 is down");
+        assert_eq!(lacking(&[1, 2, 3, 4, 5], &[(2, 3)]), [0; 0], "any store may stop");
     }
 }

@@ -69,7 +69,8 @@ pub(crate) fn sample(state: &State, running: &Running) {
 
 /// Returns the stats of this store.
 pub(crate) fn vitals(state: &State, running: &Running, request: VitalsRequest) -> Vitals {
-    let store::StoreCondition { unfitness, delays, .. } = running.store.condition();
+    let store::StoreCondition { unfitness, delays, missing_witnesses, .. } = running.store.condition();
+    let names_witnesses = running.store.cluster_version().has(types::Feature::LinkReports);
     let reasons = Reason::ALL.into_iter().filter(|reason| unfitness.has(*reason));
     let certificate = state.credentials.tls().map(|tls| {
         let own = tls.certificate();
@@ -90,6 +91,11 @@ pub(crate) fn vitals(state: &State, running: &Running, request: VitalsRequest) -
         history: if request.has_history { sampler.history.clone().into() } else { Vec::new() },
         regions: sampler.busiest(if request.has_all_regions { usize::MAX } else { BUSIEST_COUNT }),
         unfit_reasons: reasons.map(|reason| reason.name().to_owned()).collect(),
+        missing_witness_store_ids: missing_witnesses
+            .iter()
+            .filter(|_| names_witnesses)
+            .map(|id| id.0)
+            .collect(),
         lane_delays: delays.into_iter().map(delay_of).collect(),
         reserve_bytes: running.store.reserve_bytes() + running.store.disk_use().state.working_bytes,
         region_split_bytes: state.settings.store.region_split_bytes,

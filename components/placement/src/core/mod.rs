@@ -24,6 +24,7 @@ mod ids;
 pub(crate) mod leader;
 mod learners;
 pub mod limits;
+mod links;
 pub mod need;
 pub mod operation;
 pub mod problems;

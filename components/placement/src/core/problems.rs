@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 pub use types::Fault;
-use types::{Copies, CopyFacts, PeerId, PeerIdentity, RegionRoute, StoreId, Unfitness};
+use types::{Copies, CopyFacts, Links, PeerId, PeerIdentity, RegionRoute, StoreId, Unfitness};
 
 use super::need::{has_live_majority, live_copy_count};
 
@@ -13,7 +13,7 @@ use super::need::{has_live_majority, live_copy_count};
 pub enum Problem {
     /// No majority of its voters is on live stores: it can be neither read nor written.
     NoMajority,
-    /// Its leader, or each majority of its voters, has a copy that takes no writes.
+    /// Its leader, or each majority of its voters, has a copy that takes no writes; or its leader reaches no quorum.
     NoWrites,
     /// No peer on a live store is known to lead it.
     NoLeader,
@@ -41,6 +41,8 @@ pub struct LiveStore {
     pub unfitness: Unfitness,
     /// True if its heartbeats are missing although it answers, as while it opens its data, or if it has a diverged log.
     pub is_doubted: bool,
+    /// The stores with which it is known to have no working link.
+    pub unreachable: Vec<StoreId>,
     /// Empty if it has no such label.
     pub zone: String,
 }
@@ -55,13 +57,16 @@ impl Conditions {
     /// Returns the problems of a region.
     pub fn judge(&self, route: &RegionRoute) -> RegionHealth {
         let region = &route.region;
-        let takes_writes =
-            |id| self.live.contains_key(&id) && !self.faults(id).any(|fault| fault.stops_writes(region.id));
+        let refuses_writes = |id| self.faults(id).any(|fault| fault.stops_writes(region.id));
+        let takes_writes = |id| self.live.contains_key(&id) && !refuses_writes(id);
         let has_majority = has_live_majority(region, |id| self.live.contains_key(&id));
         let leader =
             route.leader.map(|peer| peer.store_id).filter(|id| has_majority && self.live.contains_key(id));
         // The leader may reach stores that this one does not, so its complaints are judged by themselves.
-        let commits = |leader| takes_writes(leader) && has_live_majority(region, |id| follows(route, id));
+        let acknowledges =
+            |peer: &PeerIdentity| follows(route, peer.store_id) && !refuses_writes(peer.store_id);
+        let commits =
+            |leader| takes_writes(leader) && self.links().has_quorum_at(leader, &region.peers, acknowledges);
         let is_writable = has_live_majority(region, takes_writes) && leader.is_none_or(commits);
         let copy_count = self.copies(route).count();
         // Each voter raises the majority, so a region with more of them than wanted needs those too.
@@ -88,6 +93,13 @@ impl Conditions {
         route.copies(move |id| {
             self.live.get(&id).is_some_and(|store| !store.is_doubted) && self.faults(id).next().is_none()
         })
+    }
+
+    pub fn links(&self) -> Links<impl Fn(StoreId, StoreId) -> bool> {
+        let reports_broken = move |one: StoreId, other: StoreId| {
+            self.live.get(&one).is_some_and(|it| it.unreachable.contains(&other))
+        };
+        Links { reports_broken }
     }
 
     fn faults(&self, id: StoreId) -> impl Iterator<Item = Fault> {

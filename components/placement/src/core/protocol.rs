@@ -55,6 +55,8 @@ pub(crate) struct StoreReport {
     /// True if the report had no room for all changes. The rest follows at once.
     pub has_more: bool,
     pub load: StoreLoad,
+    /// The stores with which it has no working link.
+    pub unreachable: Vec<StoreId>,
     /// Regions that the store leads, with changes.
     pub leads: Vec<LeaderReport>,
     /// Regions that the store reported and no longer leads.

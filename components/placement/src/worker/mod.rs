@@ -338,9 +338,12 @@ impl Worker for PlacementWorker {
         // One wrong wall clock must not move timestamps or deadlines.
         let now = Now { wall: self.store.time(now.monotonic), ..now };
         // 1. Take the store's suspicions, and the mail.
-        let suspected = self.store.condition().suspected;
+        let store::StoreCondition { suspected, unreachable, .. } = self.store.condition();
         self.placement_leader.on_suspected(now, &suspected);
         self.agent.on_suspected(suspected);
+        if self.store.cluster_version().has(types::Feature::LinkReports) {
+            self.agent.on_unreachable(unreachable);
+        }
         for mail in mail.drain(..) {
             self.on_mail(now, mail);
         }

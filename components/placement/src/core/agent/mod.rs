@@ -130,6 +130,7 @@ pub(crate) struct Agent {
     stores: BTreeMap<StoreId, StoreRecord>,
     /// The stores that this one suspects to be down.
     suspected: Vec<StoreId>,
+    unreachable: Vec<StoreId>,
     finder: Finder,
     heard_at: WallTime,
     /// By request id.
@@ -166,6 +167,7 @@ impl Agent {
             now: Instant::ZERO,
             locals,
             suspected: Vec::new(),
+            unreachable: Vec::new(),
             finder: Finder::new(record.id),
             heard_at: WallTime(0),
             settings,
@@ -198,6 +200,11 @@ impl Agent {
     /// Takes the stores that this one suspects to be down.
     pub(crate) fn on_suspected(&mut self, suspected: Vec<StoreId>) {
         self.suspected = suspected;
+    }
+
+    /// Takes the stores with which this one has no working link, for its reports.
+    pub(crate) fn on_unreachable(&mut self, unreachable: Vec<StoreId>) {
+        self.unreachable = unreachable;
     }
 
     /// Takes the placement group's leader, as this store's own peer of the group knows it. `led_here` is the term in which this
@@ -354,6 +361,7 @@ impl Agent {
             let tenure_of = |id| self.reports.tenure_of(id);
             report.traffic = Some(self.gauge.measure(self.now, self.locals.take_requests(), tenure_of));
         }
+        report.unreachable.clone_from(&self.unreachable);
         report.damaged_peers = self.locals.damaged_peers();
         report.damaged_peers.truncate(REPORT_REGIONS_MAX);
         let (to, request_id) = (self.find_placement_leader(), self.new_request_id());

@@ -55,6 +55,7 @@ proto::messages! {
     StoreReport => wire::StoreReport {
         record as store if has_id, number, follows, is_full, has_more, load as stats, leads, leads_no_longer,
         siblings, orphan_peers, used_regions as used_region_ids, traffic, damaged_peers, digests,
+        unreachable as unreachable_store_ids,
     }
     Traffic => wire::Traffic { regions, other_rate }
     VerifyRegion => wire::VerifyRegion { region_id, since as since_millis }

@@ -218,6 +218,7 @@ pub(super) fn full_report() -> StoreReport {
         is_full: true,
         has_more: true,
         load: StoreLoad { region_count: 3, leader_count: 4, is_unfit: true, ..StoreLoad::default() },
+        unreachable: vec![StoreId(2)],
         leads: vec![lead],
         leads_no_longer: vec![RegionId(8)],
         siblings: vec![region(9)],
@@ -325,6 +326,7 @@ pub(super) fn responses() -> Vec<Response> {
         is_live: true,
         obstacle: "it is full".to_owned(),
         hot_spot: "one key".to_owned(),
+        unreachable: vec![StoreId(2)],
     };
     let goal = operation().next_goal(&region(7));
     let report = ReportAnswer {

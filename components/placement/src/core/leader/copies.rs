@@ -39,6 +39,7 @@ impl Serving {
             return Ok(());
         }
         let copies = Copies { is_disputed: is_disputed(region), ..self.copies(region) };
+        self.soft.link_reports.links().check_change(&copies, goal.peers())?;
         if !is_of_operator {
             return copies.check_change(goal.peers());
         }
@@ -59,7 +60,10 @@ impl Serving {
             Objection::Disputed => true,
             // No other goal could be reached either.
             Objection::NoMajority => false,
-            Objection::NoMajorityLeft | Objection::LastCopy | Objection::Unreliable(_) => {
+            Objection::NoMajorityLeft
+            | Objection::Disconnected
+            | Objection::LastCopy
+            | Objection::Unreliable(_) => {
                 self.soft.time_without_progress(self.now, operation.id) >= OBJECTION_WAIT
             }
         };

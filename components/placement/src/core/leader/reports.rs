@@ -46,6 +46,7 @@ impl Serving {
         if report.traffic.is_some_and(|traffic| self.soft.loads.take(self.now.monotonic, from, traffic)) {
             self.timers.schedule_soon(self.now);
         }
+        self.soft.link_reports.set(from, report.unreachable);
         self.take_findings(from, report.damaged_peers, &report.digests);
         metrics::counter!(names::PLACEMENT_REPORTS).increment(report.leads.len() as u64);
         if report.is_full {

@@ -137,8 +137,12 @@ impl Serving {
         }
         let is_live = |other| self.soft.is_live(self.now, other);
         let is_led = self.soft.leader_store(region).is_some_and(|leader| leader != id && is_live(leader));
+        let links = self.soft.link_reports.links();
+        let is_connected = || links.has_quorum(&region.peers, |it| it.store_id != id && is_live(it.store_id));
         region.find_peer_on(id).is_some()
-            && (!is_led || is_needed(region, id, self.voter_count_without(region, id), is_live))
+            && (!is_led
+                || !is_connected()
+                || is_needed(region, id, self.voter_count_without(region, id), is_live))
     }
 
     /// Returns the number of voters that a region should have in a cluster without this store.

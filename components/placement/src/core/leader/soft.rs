@@ -13,6 +13,7 @@ use super::{load::Loads, moves::RecentMoves, scrub_state::Scrubs};
 use crate::core::{
     api::{OperationState, OperationStatus, may_lead},
     limits::{LEADER_HIDDEN_AFTER, SOFT_STATE_WAIT, STOP_REPEAT, STORE_LIVE_WITHIN, STUCK_LOGGED_AFTER},
+    links::LinkReports,
     operation::{Operation, Seen},
     registry::Registry,
     scheduler::RegionSummary,
@@ -34,6 +35,7 @@ pub(super) struct Soft {
     unled_since: BTreeMap<RegionId, Instant>,
     /// The stores whose heartbeats do not reach the placement leader's store.
     pub(super) suspected: Vec<StoreId>,
+    pub(super) link_reports: LinkReports,
     pub(super) placement_group: Option<Region>,
     /// The last time at which a store listed a region as used, or at which the region was split.
     used_at: BTreeMap<RegionId, Instant>,
@@ -312,6 +314,7 @@ impl Soft {
             last_heard: soft.map_or(WallTime(0), |store| store.heard_at.wall),
             is_live: self.may_be_live(now, record.id) || self.registered.get(&record.id).is_some_and(is_new),
             obstacle,
+            unreachable: self.link_reports.unreachable_from(record.id).to_vec(),
             hot_spot: self.loads.hot_spots.get(&record.id).cloned().unwrap_or_default(),
         }
     }

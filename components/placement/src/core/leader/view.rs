@@ -37,6 +37,7 @@ impl Serving {
         let stores = self.registry.records().map(|it| (it.id, self.summary_of(it, &locations))).collect();
         ClusterView {
             stores,
+            link_reports: self.soft.link_reports.clone(),
             voter_count: self.voter_count(),
             is_trimming: self.settings.is_trimming,
             ..ClusterView::default()

@@ -39,12 +39,16 @@ pub(crate) use self::{
     scatter::{Scatter, ScatterOutcome, Tally},
     space::Disk,
 };
-use super::limits::{GROUP_ONE_HEAD_START, OPERATIONS_PER_SOURCE_MAX, OPERATIONS_PER_TARGET_MAX};
+use super::{
+    limits::{GROUP_ONE_HEAD_START, OPERATIONS_PER_SOURCE_MAX, OPERATIONS_PER_TARGET_MAX},
+    links::LinkReports,
+};
 
 /// The cluster as a scheduler sees it.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ClusterView<'a> {
     pub stores: BTreeMap<StoreId, StoreSummary>,
+    pub link_reports: LinkReports,
     /// `None`: no leader has reported it yet.
     pub placement_group: Option<&'a Region>,
     /// The age of the placement group's operation; `None`: it has none.

@@ -156,6 +156,7 @@ fn goal_for(
     if let Some(id) = goal.iter().find(|id| !view.store(**id).is_live) {
         return Err(Obstacle::Silent(*id));
     }
+    view.link_reports.links().check_change(&view.copies(region, troubled), peers.peers())?;
     for id in arriving {
         if let Some(store) = view.stores.get_mut(&id) {
             store.peer_count += 1;
@@ -230,16 +231,19 @@ pub(super) fn next_voter(
     candidates.iter().copied().filter(is_allowed).min_by_key(rank).filter(|id| !is_busy(id))
 }
 
-/// Returns the stores that may get a voter of the region, the best first. A store with a learner of the region has the data
-/// already.
+/// Returns the stores that may get a voter of the region, the best first. A store behind broken links may be no help to
+/// the quorum. One with a learner of the region has the data already.
 pub(super) fn candidates(region: &Region, view: &ClusterView<'_>) -> Vec<StoreId> {
     let voters = voters_of(region);
     let is_damaged = |id| region.find_peer_on(id).is_some_and(|peer| view.damaged.contains_key(&peer.id));
     let is_candidate = |id: &StoreId| view.store(*id).has_room() && !voters.contains(id) && !is_damaged(*id);
     let mut candidates: Vec<StoreId> = view.stores.keys().copied().filter(is_candidate).collect();
+    let links = view.link_reports.links();
     candidates.sort_by_cached_key(|id| {
+        let is_cut_off = |voter: &&StoreId| view.store(**voter).is_heard() && !links.connect(**voter, *id);
+        let broken_count = voters.iter().filter(is_cut_off).count();
         let has_learner = region.find_peer_on(*id).is_some();
-        (!has_learner, view.store(*id).fullness(), tie_break(view.seed, region.id, *id))
+        (broken_count, !has_learner, view.store(*id).fullness(), tie_break(view.seed, region.id, *id))
     });
     candidates
 }

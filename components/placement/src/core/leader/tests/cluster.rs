@@ -16,6 +16,7 @@ pub(super) struct Cluster {
     pub(super) leaders: BTreeMap<RegionId, StoreId>,
     pub(super) silent: Vec<StoreId>,
     pub(super) unfit: Vec<StoreId>,
+    pub(super) unreachable: BTreeMap<StoreId, Vec<StoreId>>,
     /// The free bytes of each disk that is not half empty. A disk has 100.
     pub(super) free_bytes: BTreeMap<StoreId, u64>,
     /// The size of every region.
@@ -51,6 +52,7 @@ impl Cluster {
             leaders: ids.map(|id| (id, a)).into(),
             silent: Vec::new(),
             unfit: Vec::new(),
+            unreachable: BTreeMap::new(),
             free_bytes: BTreeMap::new(),
             size: RegionSize::default(),
             received: Vec::new(),
@@ -127,7 +129,8 @@ impl Cluster {
             size: self.size,
         });
         let is_full = self.stores[&store_id].report_count == 0;
-        StoreReport { is_full, leads: leads.collect(), ..StoreReport::default() }
+        let unreachable = self.unreachable.get(&store_id).cloned().unwrap_or_default();
+        StoreReport { is_full, unreachable, leads: leads.collect(), ..StoreReport::default() }
     }
 
     /// Sends a report with the store's record, number and load. Returns the id of the request.
