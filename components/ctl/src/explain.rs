@@ -134,14 +134,26 @@ const ENTRIES: &[Entry] = &[
         remedy: "Keep the data directory. Start the stores that are down, so that a sound copy can lead: sheaf region show ID",
     },
     Entry {
+        word: "no-witness",
+        meaning: "A store votes, and since its start has not heard a store that may remember its last writes. If its directory is an older copy, acknowledged writes can be lost.",
+        remedy: "After an ordinary restart nothing is at risk: bring the other store back. If the directory is from a snapshot or a copy, stop the store now: sheaf explain older-copy",
+    },
+    Entry {
         word: "no-writes",
         meaning: "The leader of a region, or most of its copies, take no writes: disks are full or hang, links are stuck, or the copies are far behind.",
-        remedy: "`sheaf check` names the stores and their faults. Make room, or repair the disks; the region then goes on by itself.",
+        remedy: "`sheaf check` names the stores and links at fault. Make room, or fix the disks or the network; the region then goes on by itself.",
     },
     Entry {
         word: "not-serving",
         meaning: "The process runs, and is opening its data, waits for its cluster, or is stopping.",
         remedy: "Ask its page /readyz, which says which. A new cluster needs: sheaf init",
+    },
+    Entry {
+        word: "older-copy",
+        meaning: "A data directory went back in time, as after the restore of a disk snapshot, and is refused. If it has voted meanwhile, the other stores may hold two histories.",
+        remedy: "Keep all directories. If every region serves: sheaf store drain ID, then sheaf store forget ID. If not, one history must go: \
+                 stop the stores that served together with the older copy, and run `sheaf recover plan --out plan.json` at the store that its log names. \
+                 That gives up the writes since the copy started.",
     },
     Entry {
         word: "overloaded",

@@ -3,7 +3,11 @@
 //! No store sees the whole of a divided cluster, but clients and operators may reach all its parts. So the command asks the
 //! stores itself which stores they hear and which regions they lead.
 
-use std::{collections::BTreeMap, fmt, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+    time::Duration,
+};
 
 use client::KeyRange;
 use futures::{StreamExt, future::join_all, stream::FuturesUnordered};
@@ -12,6 +16,7 @@ use proto::{
     placement::RegionView,
 };
 use tokio::time::timeout;
+use types::{Links, StoreId};
 
 use crate::{
     Context, Result,
@@ -67,6 +72,26 @@ pub(crate) fn delayed_lanes(status: &ClusterStatusResponse) -> impl Iterator<Ite
     status.vitals.iter().flat_map(|it| it.lane_delays.iter().map(|delay| DelayedLane(it.store_id, delay)))
 }
 
+/// Returns the lanes that carry no entries.
+pub(crate) fn stuck_appends(status: &ClusterStatusResponse) -> impl Iterator<Item = DelayedLane<'_>> {
+    delayed_lanes(status).filter(|DelayedLane(_, delay)| delay.is_stuck && delay.lane == "append")
+}
+
+/// Returns the links by the stats of the stores. These are newer than placement's knowledge, and older binaries send them too.
+pub(crate) fn links_of(status: &ClusterStatusResponse) -> Links<impl Fn(StoreId, StoreId) -> bool> {
+    let unheard =
+        status.vitals.iter().flat_map(|it| it.unheard_store_ids.iter().map(|id| (it.store_id, *id)));
+    let stuck = stuck_appends(status).map(|DelayedLane(from, delay)| (from, delay.to_store_id));
+    let broken: BTreeSet<_> = unheard.chain(stuck).collect();
+    Links { reports_broken: move |one: StoreId, other: StoreId| broken.contains(&(one.0, other.0)) }
+}
+
+/// Describes a link that keeps entries from a running store, if there is one.
+pub(crate) fn first_blocked_link(status: &ClusterStatusResponse) -> Option<String> {
+    let broken = broken_links(status).first().map(BrokenLinks::to_string);
+    broken.or_else(|| stuck_appends(status).next().map(|lane| lane.to_string()))
+}
+
 impl Context {
     /// Asks like [`Context::status_with`]. If links are broken, the answer is true of all stores that this command reaches.
     pub(crate) async fn status_across_links(&self, request: VitalsRequest) -> Result<ClusterStatusResponse> {
@@ -115,7 +140,8 @@ impl Context {
         let led = join_all(stores.iter().map(|(id, store)| store.leaders_on(*id)));
         let (found, led) = tokio::join!(asked.known_regions(status, range, store_id), led);
         let (mut found, leaders) = (found?, led.into_iter().flatten().flatten().collect());
-        found.iter_mut().for_each(|found| correct(found, &leaders, |id| stores.contains_key(&id)));
+        let links = links_of(status);
+        found.iter_mut().for_each(|found| correct(found, &leaders, &links, |id| stores.contains_key(&id)));
         Ok(found)
     }
 
@@ -155,8 +181,8 @@ impl Context {
         None
     }
 
-    /// Returns the regions that the asked store leads, each with its leader's peer id. A leader without a majority steps down
-    /// within a second, so these regions serve.
+    /// Returns the regions that the asked store leads, each with its leader's peer id. A leader that hears no majority steps
+    /// down within a second.
     async fn leaders_on(&self, store_id: u64) -> Result<Vec<(u64, u64)>> {
         let own_leader = |view: &RegionView| {
             let region = view.region.as_ref().filter(|_| leader_store(view) == Some(store_id))?;
@@ -189,11 +215,12 @@ fn correct_stores(status: &mut ClusterStatusResponse) {
     }
 }
 
-/// Counts the leaders of all regions, and the regions without one.
+/// Counts the leaders of all regions, and the regions without one or without writes.
 fn recount(status: &mut ClusterStatusResponse, found: &[ListedRegion]) {
     let count = |problem| found.iter().filter(|it| it.problems.contains(&problem)).count() as u64;
     status.regions_without_majority_count = count(RegionProblem::NoMajority);
     status.regions_without_leader_count = count(RegionProblem::NoLeader);
+    status.regions_without_writes_count = count(RegionProblem::NoWrites);
     status.leader_counts.values_mut().for_each(|count| *count = 0);
     let led = found.iter().filter(|it| !it.problems.contains(&RegionProblem::NoLeader));
     for store_id in led.filter_map(|it| leader_store(&it.view)) {
@@ -206,8 +233,14 @@ fn leader_store(view: &RegionView) -> Option<u64> {
     peers.iter().find(|peer| peer.id == view.leader_peer_id).map(|peer| peer.store_id)
 }
 
-/// Takes back the problems that the stores themselves contradict. `leaders` has the peer ids by region.
-fn correct(found: &mut ListedRegion, leaders: &BTreeMap<u64, u64>, is_running: impl Fn(u64) -> bool) {
+/// Takes back the problems that the stores themselves contradict, and judges the links of their leaders. `leaders` has the peer
+/// ids by region.
+fn correct(
+    found: &mut ListedRegion,
+    leaders: &BTreeMap<u64, u64>,
+    links: &Links<impl Fn(StoreId, StoreId) -> bool>,
+    is_running: impl Fn(u64) -> bool,
+) {
     let Some(region) = &found.view.region else { return };
     let peers: Vec<_> = region.peers.iter().filter_map(|peer| (*peer).try_into().ok()).collect();
     let has_majority = types::has_majority(&peers, |peer| is_running(peer.store_id.0));
@@ -217,6 +250,11 @@ fn correct(found: &mut ListedRegion, leaders: &BTreeMap<u64, u64>, is_running: i
             leader.is_some() && [RegionProblem::NoLeader, RegionProblem::NoMajority].contains(problem);
         !(is_led || (has_majority && *problem == RegionProblem::NoMajority))
     });
+    let is_stuck =
+        peers.iter().any(|it| Some(it.id.0) == leader && !links.has_quorum_at(it.store_id, &peers, |_| true));
+    if is_stuck && !found.problems.contains(&RegionProblem::NoWrites) {
+        found.problems.insert(0, RegionProblem::NoWrites);
+    }
     found.view.leader_peer_id = leader.unwrap_or(found.view.leader_peer_id);
 }
 
@@ -245,18 +283,20 @@ mod tests {
     }
 
     #[test]
-    fn a_region_serves_only_if_a_store_says_that_it_leads() {
-        use RegionProblem::{FewCopies, NoLeader, NoMajority};
+    fn a_region_serves_only_if_a_store_says_that_it_leads_and_reaches_a_quorum() {
+        use RegionProblem::{FewCopies, NoLeader, NoMajority, NoWrites};
+        let links = Links { reports_broken: |one: StoreId, _: StoreId| one.0 == 3 };
         let corrected = |leaders: &[(u64, u64)], running: &[u64]| {
             let peer = |id| Peer { id, store_id: id, role: PeerRole::Voter.into() };
             let region = Some(Region { id: 7, peers: [1, 2, 3].map(peer).into(), ..Region::default() });
             let view = RegionView { region, ..RegionView::default() };
             let mut found = ListedRegion { view, ..ListedRegion::default() };
             found.problems.extend([NoMajority, NoLeader, FewCopies]);
-            correct(&mut found, &leaders.iter().copied().collect(), |id| running.contains(&id));
+            correct(&mut found, &leaders.iter().copied().collect(), &links, |id| running.contains(&id));
             (found.view.leader_peer_id, found.problems)
         };
         assert_eq!(corrected(&[(7, 2)], &[1, 2, 3]), (2, vec![FewCopies]));
+        assert_eq!(corrected(&[(7, 3)], &[1, 2, 3]), (3, vec![NoWrites, FewCopies]));
         assert_eq!(corrected(&[(8, 2)], &[1, 2, 3]), (0, vec![NoLeader, FewCopies]));
         assert_eq!(corrected(&[], &[3]), (0, vec![NoMajority, NoLeader, FewCopies]));
     }

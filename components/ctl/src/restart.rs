@@ -1,4 +1,4 @@
-//! `sheaf store ok-to-stop`: the regions that would lose their majority with one store.
+//! `sheaf store ok-to-stop`: the regions that would be left without a quorum that can reach each other if one store stopped.
 //!
 //! It guards each step of an upgrade, so it works with stores of every version. From version 3 on they show their commit indexes.
 //! Below that it relies on the leaders' reports, which are a second or two old.
@@ -15,11 +15,12 @@ use proto::{
     vocabulary::Peer,
 };
 use serde_json::json;
-use types::{Feature, PeerIdentity, PeerRole, Reason, RegionId, RegionRoute};
+use types::{Feature, PeerIdentity, PeerRole, Reason, RegionId, RegionRoute, StoreId};
 
 use crate::{
     Code, Context, Failure, Result,
     cluster::{no_store, stats_of},
+    links::{first_blocked_link, links_of},
     output::{Answer, Reading},
     print_error, units,
     wait::{Progress, WaitFlags, Waited},
@@ -144,16 +145,20 @@ impl Copies {
             let is_disputed =
                 self.regions.iter().any(|it| it.soundness.is_disputed && needing.contains(&it.region.id.0));
             let dispute = if is_disputed { "; no copy of a disputed region counts" } else { "" };
-            format!("without it {count} would have no majority that is up to date (first: {first}){dispute}")
+            let (reach, link) = first_blocked_link(&self.status)
+                .map(|link| (" and can reach each other", format!("; {link}")))
+                .unwrap_or_default();
+            format!("without it {count} would have no majority that is up to date{reach} (first: {first}){dispute}{link}")
         })
     }
 
     /// Returns the regions with a voter on the store that are not known to go on without it.
     fn needing(&self, store_id: u64) -> Vec<u64> {
+        let links = links_of(&self.status);
         let needs = |route: &&RegionRoute| {
             let copies = route.copies(|id| self.reliable.contains(&id.0));
             // Only a leader knows which copies are up to date.
-            let goes_on = route.leader.is_some() && copies.can_spare(|id| id.0 == store_id);
+            let goes_on = route.leader.is_some() && links.can_spare(&copies, StoreId(store_id));
             !goes_on
                 && copies
                     .peers
@@ -219,6 +224,7 @@ mod tests {
     };
 
     use super::*;
+    use crate::verdict::tests::stuck;
 
     /// Returns a region that store 1 leads. Its peers are on the stores from 1 on, and have their ids.
     fn view(id: u64, roles: &[PeerRole]) -> RegionView {
@@ -293,5 +299,18 @@ mod tests {
         assert_eq!(stoppable(status(), moving.clone()), [1, 2, 3, 4, 5]);
         assert_eq!(stoppable(status(), RegionView { pending_peers: vec![4], ..moving }), [3, 4, 5]);
         assert_eq!(stoppable(status(), view(2, &[Voter, Voter, Learner])), [3, 4, 5]);
+    }
+
+    #[test]
+    fn the_store_that_connects_the_other_two_may_not_stop() {
+        let after = |change: fn(&mut Vitals)| {
+            let mut status = status();
+            change(&mut status.vitals[1]);
+            stoppable(status, view(2, &[PeerRole::Voter; 3]))
+        };
+        assert_eq!(after(|it| it.unheard_store_ids.push(3)), [2, 3, 4, 5]);
+        assert_eq!(after(|it| it.lane_delays.push(stuck("append", 3))), [2, 3, 4, 5]);
+        assert_eq!(after(|it| it.lane_delays.push(stuck("snapshot", 3))), [1, 2, 3, 4, 5]);
+        assert_eq!(after(|it| it.unheard_store_ids.push(4)), [1, 2, 3, 4, 5]);
     }
 }

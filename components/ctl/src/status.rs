@@ -92,6 +92,8 @@ pub(crate) async fn answer(context: &Context, status: &ClusterStatusResponse) ->
     let remarks = status
         .warnings
         .iter()
+        .cloned()
+        .chain(status.vitals.iter().filter_map(check::missing_witnesses))
         .map(|warning| format!("warning: {warning}"))
         .chain([totals, records.last_backup()]);
     Answer::new("sheaf.status/v1", data, summary)

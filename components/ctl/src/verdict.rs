@@ -10,7 +10,7 @@ use serde::Serialize;
 use types::Reason;
 
 use crate::{
-    links::{broken_links, delayed_lanes},
+    links::{broken_links, delayed_lanes, first_blocked_link},
     units, zones,
 };
 
@@ -18,6 +18,9 @@ use crate::{
 /// refuses a few, too.
 pub(crate) const OVERLOAD_SHARE_MIN: f64 = 0.05;
 pub(crate) const OVERLOAD_PER_SECOND_MIN: f64 = 2.0;
+
+/// The advice for stores that cannot start with their directories.
+const RECOVERY: &str = "If one cannot start: sheaf recover plan for a lost disk, sheaf explain older-copy for an outdated directory.";
 
 /// The state of a cluster in one word.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -72,6 +75,8 @@ fn outage(status: &ClusterStatusResponse) -> Option<Judgement> {
     let group_has = |problem| status.placement_group_problems().any(|found| found == problem);
     let (lost, unwritable) = (status.regions_without_majority_count, status.regions_without_writes_count);
     let (leaderless, unreadable) = (status.regions_without_leader_count, status.regions_without_reads_count);
+    let link =
+        first_blocked_link(status).map(|link| format!(" Check the network: {link}.")).unwrap_or_default();
     if status.settings.is_none() {
         return found("no-leader", 0, "the store belongs to no cluster yet.".to_owned(), "sheaf init");
     }
@@ -86,18 +91,19 @@ fn outage(status: &ClusterStatusResponse) -> Option<Judgement> {
     if lost > 0 {
         let text = format!(
             "{} can be neither read nor written. Most of their copies are on stores that are down.\n\
-             Start these stores with the data directories that they had. Erase nothing: their disks may hold the only copies.",
+             Start these stores with the data directories that they had. Erase nothing: their disks may hold the only copies.\n\
+             {RECOVERY}",
             regions(lost)
         );
         return found("no-majority", lost, text, "sheaf region list --problem no-majority");
     }
     if unwritable > 0 {
-        let text = format!("{} cannot be written.{}", regions(unwritable), faults(status));
+        let text = format!("{} cannot be written.{}{link}", regions(unwritable), faults(status));
         return found("no-writes", unwritable, text, "sheaf region list --problem no-writes");
     }
     if group_has(RegionProblem::NoWrites) {
         let text = format!(
-            "the placement group cannot be written, so regions neither split nor move.{}",
+            "the placement group cannot be written, so regions neither split nor move.{}{link}",
             faults(status)
         );
         return found("no-writes", 0, text, "sheaf region show 1");
@@ -105,10 +111,13 @@ fn outage(status: &ClusterStatusResponse) -> Option<Judgement> {
     if status.is_from_memory || group_has(RegionProblem::NoMajority) {
         let text = "placement does not answer. Regions neither split nor move, and clients get no timestamps.\n\
                     Start the stores that are down with the data directories that they had.";
-        return found("no-majority", 0, text.to_owned(), "sheaf store list");
+        return found("no-majority", 0, format!("{text}\n{RECOVERY}"), "sheaf store list");
     }
     if leaderless > 0 {
-        let text = format!("{} {} no leader.", regions(leaderless), units::have(leaderless));
+        let mut text = format!("{} {} no leader.{link}", regions(leaderless), units::have(leaderless));
+        if status.stores.iter().any(|store| !store.is_alive) {
+            text += &format!("\nStart the stores that are down.\n{RECOVERY}");
+        }
         return found("no-leader", leaderless, text, "sheaf region list --problem no-leader");
     }
     if unreadable > 0 {
@@ -216,7 +225,7 @@ pub(crate) fn stores_that_may_fail(status: &ClusterStatusResponse) -> usize {
 #[cfg(test)]
 pub(crate) mod tests {
     use proto::{
-        admin::Requests,
+        admin::{LaneDelay, Requests},
         placement::{SettingsRow, StoreRow, StoreView},
         vocabulary::Peer,
     };
@@ -242,6 +251,10 @@ pub(crate) mod tests {
             vitals: [1, 2, 3].map(|store_id| Vitals { store_id, ..Vitals::default() }).into(),
             ..ClusterStatusResponse::default()
         }
+    }
+
+    pub(crate) fn stuck(lane: &str, to_store_id: u64) -> LaneDelay {
+        LaneDelay { to_store_id, lane: lane.to_owned(), is_stuck: true, ..LaneDelay::default() }
     }
 
     /// Returns the codes that `check` shows, each of which `explain` knows.
@@ -364,6 +377,26 @@ pub(crate) mod tests {
         let mut status = whole();
         status.vitals[1].unheard_store_ids.push(3);
         assert_eq!(Judgement::of(&status).verdict, Verdict::Degraded);
+    }
+
+    #[test]
+    fn writes_that_wait_behind_a_stuck_lane_are_blamed_on_the_link_and_not_on_the_load() {
+        let mut status = ClusterStatusResponse { regions_without_writes_count: 1, ..whole() };
+        status.vitals[0].recent = Some(Period { overload_refusals_per_second: 9.0, ..Period::default() });
+        let advice = |status: &ClusterStatusResponse| json!(findings(status))[1]["next"][0].clone();
+        assert_eq!(advice(&status), "sheaf top");
+        status.vitals[0].lane_delays.push(stuck("append", 2));
+        assert_eq!(codes(&status), ["no-writes", "overloaded", "broken-link"]);
+        assert_eq!(advice(&status), "fix its stuck links first: sheaf explain broken-link");
+        let summary = Judgement::of(&status).summary();
+        assert!(summary.contains("Check the network: the link from store 1 to store 2"), "{summary}");
+    }
+
+    #[test]
+    fn a_store_that_votes_without_a_witness_is_a_finding() {
+        let mut status = whole();
+        status.vitals[0].missing_witness_store_ids.push(3);
+        assert_eq!(codes(&status), ["no-witness"]);
     }
 
     #[test]

@@ -15,7 +15,7 @@ use tokio::time::{sleep, timeout};
 use super::open::{Engines, blocking};
 use crate::{
     book::STARTS_MAX,
-    failure::{Code, Failure, KEEP_DATA, Result},
+    failure::{Code, Failure, OLDER_COPY, Result},
     local_rows::LocalRows,
     state::State,
 };
@@ -56,7 +56,7 @@ fn find_later_start(state: &State, own: StoreIdent, entries: &[StoreAddress]) ->
             state.data_dir.path().display(),
             own.store_id
         );
-        Failure::new(Code::Refused, text).hint(KEEP_DATA)
+        Failure::new(Code::Refused, text).hint(OLDER_COPY)
     })
 }
 

@@ -19,7 +19,7 @@ use super::{events::Events, fatal, files::Files, open_files, salvage};
 use crate::{
     book::AddressBook,
     config::EngineSettings,
-    failure::{Code, Failure, KEEP_DATA, Result},
+    failure::{Code, Failure, KEEP_DATA, OLDER_COPY, Result},
     local_rows::LocalRows,
     machine,
     random::random_number,
@@ -188,7 +188,7 @@ impl Parts {
 fn not_opened(path: &std::path::Path, error: &OpenError) -> Failure {
     let with = |code| Failure::new(code, format!("open the store in {}", path.display())).because(error);
     match error {
-        OpenError::Outdated(_) => with(Code::Refused).hint(KEEP_DATA),
+        OpenError::Outdated(_) => with(Code::Refused).hint(OLDER_COPY),
         OpenError::Engine(_) | OpenError::Corrupt { .. } => with(Code::Failed),
     }
 }

@@ -4,6 +4,8 @@ mod commands;
 mod identity;
 mod links;
 mod names;
+mod quorums;
+mod witnesses;
 
 use std::time::Duration;
 

@@ -26,6 +26,7 @@ pub(super) const DRAINING: Kind = ("draining", Topic::Stores, Wrong);
 pub(super) const UNFIT: Kind = ("unfit", Topic::Stores, Wrong);
 pub(super) const OVERLOADED: Kind = ("overloaded", Topic::Stores, Wrong);
 pub(super) const BROKEN_LINK: Kind = ("broken-link", Topic::Stores, Wrong);
+pub(super) const NO_WITNESS: Kind = ("no-witness", Topic::Stores, Wrong);
 pub(super) const DAMAGED: Kind = ("damaged", Topic::Disk, Wrong);
 pub(super) const DIVERGED: Kind = ("diverged", Topic::Disk, Wrong);
 pub(super) const DISK_FULL: Kind = ("disk_full", Topic::Disk, Soon);

@@ -18,6 +18,7 @@ use crate::{
     backup::records::Records,
     cert::EXPIRY_WARNING,
     cluster::{StoreLine, stats_of, store_lines},
+    links::{DelayedLane, stuck_appends},
     moment::Moment,
     output::{Answer, Reading},
     table::{
@@ -135,7 +136,7 @@ pub(crate) fn findings(status: &ClusterStatusResponse) -> Vec<Finding> {
     let mut found = Vec::from_iter(of_regions(&judgement, &stores));
     found.extend(of_zones(status, judgement.verdict));
     for store in &stores {
-        let of_stats = stats_of(status, store.id).into_iter().flat_map(of_stats);
+        let of_stats = stats_of(status, store.id).into_iter().flat_map(|vitals| of_stats(status, vitals));
         found.extend(
             of_store(status, store)
                 .into_iter()
@@ -302,13 +303,36 @@ fn of_unfit(vitals: &Vitals, reason: &str) -> Finding {
     }
 }
 
-fn of_stats(vitals: &Vitals) -> Vec<Finding> {
+/// Returns the warning for a store that votes without one of its witnesses.
+pub(crate) fn missing_witnesses(vitals: &Vitals) -> Option<String> {
+    let (id, missing) = (vitals.store_id, &vitals.missing_witness_store_ids);
+    (!missing.is_empty()).then(|| {
+        format!(
+            "store {id} votes, but {} could not confirm that its data directory is current",
+            units::stores(missing)
+        )
+    })
+}
+
+fn of_stats(status: &ClusterStatusResponse, vitals: &Vitals) -> Vec<Finding> {
     let (id, recent) = (vitals.store_id, vitals.recent.unwrap_or_default());
     let drain = format!("sheaf store drain {id}");
     let mut found: Vec<_> = vitals.unfit_reasons.iter().map(|reason| of_unfit(vitals, reason)).collect();
+    if let Some(what) = missing_witnesses(vitals) {
+        found.push(Finding::new(
+            kinds::NO_WITNESS,
+            what,
+            "stop it if its directory is from a snapshot or a copy",
+        ));
+    }
     if let Some(percent) = refused_percent(&recent) {
         let what = format!("store {id} refuses {percent:.0} % of its requests as busy");
-        let finding = Finding::new(kinds::OVERLOADED, what, "sheaf top");
+        // Writes that cannot commit fill the queues at any load.
+        let is_stuck =
+            stuck_appends(status).any(|DelayedLane(from, delay)| [from, delay.to_store_id].contains(&id));
+        let next =
+            if is_stuck { "fix its stuck links first: sheaf explain broken-link" } else { "sheaf top" };
+        let finding = Finding::new(kinds::OVERLOADED, what, next);
         found.push(finding.since(since(vitals, |period| refused_percent(period).is_some())));
     }
     let is_nearly_full = |period: &Period| {
