@@ -2,6 +2,7 @@
     clippy::disallowed_methods,
     clippy::disallowed_types,
     clippy::print_stderr,
+    clippy::print_stdout,
     reason = "I/O shell: real processes, real time"
 )]
 //! Helpers for the tests with real processes: stores as child processes, and load with a checked history.

@@ -30,9 +30,15 @@ impl Machines {
         let name = thread::current().name().context("a test has a name")?.to_owned();
         let mut command = Command::new("unshare");
         command.args(["--user", "--map-root-user", "--net", "--mount"]).arg(env::current_exe()?);
-        let ended = command.args(["--exact", &name]).env(INSIDE, "1").output().context("run unshare")?;
+        let ended = command
+            .args(["--exact", &name, "--nocapture", "--quiet"])
+            .env(INSIDE, "1")
+            .output()
+            .context("run unshare")?;
         let [output, error] = [&ended.stdout, &ended.stderr].map(|bytes| String::from_utf8_lossy(bytes));
         ensure!(output.contains("test result: ok. 1 passed"), "in its namespaces:\n{output}{error}");
+        // CI adds up the results, and must not count this test twice.
+        output.lines().filter(|line| !line.starts_with("test result")).for_each(|line| println!("{line}"));
         Ok(())
     }
 
@@ -93,6 +99,11 @@ impl Machines {
         // Otherwise the system passes whole runs of packets as one, whatever their size.
         (0..self.count).try_for_each(|at| ip(at, "link set wire gso_max_segs 1"))?;
         shell(&format!("ip link set store-{} mtu 1400", at + 1))
+    }
+
+    /// Keeps the test's connections, from now on, clear of a later [`Machines::drop_large_packets`].
+    pub fn keep_own_packets_small(&self) -> Result<()> {
+        shell("ip link set hub mtu 1400")
     }
 
     /// Limits the bytes that a machine receives.

@@ -2,6 +2,7 @@
 
 mod faults;
 mod leases;
+mod majority;
 mod proxy;
 mod sweeps;
 mod transactions;
