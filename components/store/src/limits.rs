@@ -339,6 +339,9 @@ pub(crate) const LOG_LAG_AGE: Duration = Duration::from_secs(600);
 /// The log at which a peer in quarantine takes no more entries. It applies none, and so truncates none.
 pub(crate) const QUARANTINE_LOG_BYTES_MAX: u64 = 1 << 30;
 
+/// The longest time for which an ordered quarantine waits until the peer has applied a split. It outlasts an election.
+pub(crate) const QUARANTINE_WAIT_MAX: Duration = Duration::from_secs(5);
+
 /// The longest wait of a starting store for a store that neither sends heartbeats nor refuses connections. Regions that need
 /// the starting store wait as long.
 pub(crate) const WITNESS_WAIT: Duration = Duration::from_secs(3);

@@ -40,6 +40,11 @@ pub enum Objection {
     LastCopy,
     #[error("it would have to rely on its copy on store {0}, which is silent, behind or damaged")]
     Unreliable(StoreId),
+    #[error(
+        "its replica on store {0} is corrupt and must be replaced first: if that does not happen, start the stores that are \
+         down, or add a store"
+    )]
+    Corrupt(StoreId),
 }
 
 impl CopyFacts {
@@ -80,6 +85,16 @@ impl<F: Fn(&PeerIdentity) -> CopyFacts> Copies<'_, F> {
             Some(_) if self.is_disputed => Err(Objection::Disputed),
             Some(peer) => Err(Objection::Unreliable(peer.store_id)),
         }
+    }
+
+    /// Checks that every voter would take part in the new regions of a split.
+    ///
+    /// A quarantined voter helps to commit a split but never applies it, so the new regions lack its vote. A healthy majority
+    /// is not enough: one of its stores may die a moment later, which the unsplit region would survive. A silent voter is no
+    /// obstacle, because the majority that commits the split also applies it.
+    pub fn check_split(&self) -> Result<(), Objection> {
+        let corrupt = voters(self.peers).find(|peer| !(self.facts)(peer).is_whole);
+        corrupt.map_or(Ok(()), |peer| Err(Objection::Corrupt(peer.store_id)))
     }
 
     /// Checks that the region may go to these voters and learners. The leader promotes a peer only once it counts, so the

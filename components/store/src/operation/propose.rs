@@ -49,6 +49,11 @@ impl Peer {
             return Err(self.changing_peers(change));
         }
         check(&command, region, self.operations.merge_part())?;
+        if matches!(command, RegionCommand::Split(_))
+            && let Err(objection) = self.check_split(now)
+        {
+            return Err(Error::Refused(format!("region {} cannot split: {objection}", self.region_id)));
+        }
         let change_id = change_id_of(&command);
         let is_freeze =
             matches!(&command, RegionCommand::Merge(MergeCommand { step: MergeStep::Freeze { .. }, .. }));

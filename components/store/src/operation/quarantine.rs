@@ -23,7 +23,7 @@ use crate::{
     disk::loss::LOSS_PREFIX,
     error::{Error, Result},
     health::damage::is_damage,
-    limits::QUARANTINE_LOG_BYTES_MAX,
+    limits::{QUARANTINE_LOG_BYTES_MAX, QUARANTINE_WAIT_MAX},
     mail::{Isolation, OperationMail, ReachedCommand},
     peer::Peer,
     round::RaftWorker,
@@ -101,11 +101,14 @@ impl Shared {
 }
 
 impl RaftWorker {
-    /// Carries out placement's order.
+    /// Carries out placement's order, which is repeated each second.
     pub(super) fn on_quarantine(&mut self, now: Instant, region_id: RegionId, peer_id: PeerId) -> Result<()> {
-        let peer = self.peers.get(&region_id).filter(|peer| peer.me.id == peer_id);
+        let peer = self.peers.get_mut(&region_id).filter(|peer| peer.me.id == peer_id);
         let peer = peer.ok_or(Error::RegionNotFound(region_id))?;
-        if peer.has_undecided_snapshot() || !self.shared.version.get().has(Feature::Scrub) {
+        if peer.has_undecided_snapshot()
+            || peer.delays_quarantine(now)
+            || !self.shared.version.get().has(Feature::Scrub)
+        {
             return Err(Error::busy("the peer cannot go into quarantine yet"));
         }
         let (key, value) = row_of(peer);
@@ -155,6 +158,15 @@ impl Peer {
             && (!shared.version.get().has(Feature::Healing)
                 || self.log_bytes() > QUARANTINE_LOG_BYTES_MAX
                 || members.any(|peer| shared.fence.is_lost(peer.store_id)))
+    }
+
+    /// Returns whether the log has a region command to apply first. If that is a split, the new regions may need this store's
+    /// vote. The wait is bounded, because a diverged log never commits.
+    fn delays_quarantine(&mut self, now: Instant) -> bool {
+        !self.is_quarantined
+            && self.operations.region_entries.last().is_some_and(|index| *index > self.group.applied_index())
+            && now
+                < *self.hints.get_or_insert_default().quarantine_due.get_or_insert(now + QUARANTINE_WAIT_MAX)
     }
 
     fn enter_quarantine(&mut self, now: Instant, shared: &Shared) {

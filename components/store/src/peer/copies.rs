@@ -2,7 +2,7 @@
 //! [`Copies`] again before it proposes a step.
 
 use raft::{Message, MessageBody, Replication};
-use types::{Copies, CopyFacts, Index, Instant, PeerId, PeerIdentity, PeerRole};
+use types::{Copies, CopyFacts, Index, Instant, Objection, PeerId, PeerIdentity, PeerRole};
 
 use super::{Peer, shows_log};
 use crate::limits::{CAUGHT_UP_ENTRIES, DISPUTE_KNOWN_FOR, SILENT_AFTER};
@@ -37,6 +37,10 @@ impl Peer {
     pub(crate) fn lacks_copies(&self, now: Instant) -> bool {
         let copies = self.copies(now, Index(0));
         copies.count() < copies.peers.iter().filter(|peer| peer.role == PeerRole::Voter).count().max(3)
+    }
+
+    pub(crate) fn check_split(&self, now: Instant) -> Result<(), Objection> {
+        self.copies(now, Index(0)).check_split()
     }
 
     pub(crate) fn note_dispute(&mut self, now: Instant) {

@@ -117,6 +117,8 @@ pub(crate) struct Hints {
     pub(crate) range_requests: BTreeSet<PeerId>,
     /// The other peers that are in quarantine.
     quarantined: Vec<PeerId>,
+    /// The time from which an ordered quarantine of this peer waits no longer for the applier.
+    pub(crate) quarantine_due: Option<Instant>,
     /// The leader whose log differs from this one, with its term.
     diverged_from: Option<(PeerId, Term)>,
     /// True if that leader lacks an entry which is committed here.

@@ -11,7 +11,11 @@ use types::{
     WallTime,
 };
 
-use crate::{FIRST, cluster::Cluster, get, value};
+use crate::{
+    FIRST,
+    cluster::{CHILD, Cluster},
+    get, value,
+};
 
 const SECOND: StoreId = StoreId(1_001);
 const THIRD: StoreId = StoreId(1_002);
@@ -154,4 +158,66 @@ fn peers_in_quarantine_pass_their_longer_log_to_the_whole_copy_and_let_it_lead()
     assert_eq!(cluster.put(THIRD, "b", "1"), Ok(Outcome::Done));
     cluster.advance(WHILE);
     assert_eq!([FIRST, SECOND].map(|store| cluster.stored(store, "b")), [None, None]);
+}
+
+#[test]
+fn a_region_with_a_quarantined_voter_refuses_to_split_and_survives_a_dead_store() {
+    for dies_first in [true, false] {
+        let mut cluster = three_voters(ClusterVersion::LATEST);
+        if dies_first {
+            cluster.kill(SECOND);
+        }
+        // No write tells the idle leader of the quarantine.
+        cluster.advance(10 * WHILE);
+        assert_eq!(cluster.admin(THIRD, AdminAction::Quarantine(THIRD_PEER)), Ok(()));
+        cluster.advance(Duration::from_millis(10));
+        let refused = cluster.admin(FIRST, cluster.split_at(FIRST, "m", 7));
+        assert!(
+            matches!(&refused, Err(Error::Refused(text)) if text.contains("store 1002 is corrupt")),
+            "{refused:?}"
+        );
+        if !dies_first {
+            cluster.kill(SECOND);
+        }
+        cluster.advance(WHILE);
+        assert_eq!(cluster.put_to(RegionId::FIRST, "z", "1"), Ok(Outcome::Done));
+    }
+}
+
+#[test]
+fn an_oversized_region_asks_for_its_split_once_the_quarantined_voter_is_gone() {
+    let mut cluster = Cluster::with_stores_that_split(3, 900);
+    cluster.stores().into_iter().for_each(|id| cluster.store(id).raise_version(ClusterVersion::LATEST));
+    cluster.advance(WHILE);
+    cluster.grow_to_three_voters();
+    assert_eq!(cluster.admin(THIRD, AdminAction::Quarantine(THIRD_PEER)), Ok(()));
+    for key in ["a", "b", "c", "d"] {
+        assert_eq!(cluster.put(FIRST, key, &"1".repeat(300)), Ok(Outcome::Done));
+    }
+    cluster.advance(30 * WHILE);
+    assert_eq!(cluster.take_oversized(), []);
+    let first_peer = cluster.region(FIRST).peers[0].id;
+    cluster.set_peers(FIRST, 2, &[(first_peer.0, FIRST), (2_001, SECOND)]);
+    assert_ne!(cluster.take_oversized(), []);
+    assert_eq!(cluster.admin(FIRST, cluster.split_at(FIRST, "c", 7)), Ok(()));
+}
+
+#[test]
+fn an_ordered_quarantine_waits_a_limited_time_for_a_split_in_the_log() {
+    for commits in [true, false] {
+        let mut cluster = three_voters(ClusterVersion::LATEST);
+        cluster.kill(SECOND);
+        cluster.cut_link(THIRD, FIRST);
+        let _split = cluster.start_admin(FIRST, cluster.split_at(FIRST, "m", 7));
+        cluster.settle();
+        assert!(matches!(cluster.admin(THIRD, AdminAction::Quarantine(THIRD_PEER)), Err(Error::Busy { .. })));
+        if commits {
+            cluster.heal_link(THIRD, FIRST);
+        }
+        cluster.advance(2 * WHILE);
+        assert_eq!(cluster.admin(THIRD, AdminAction::Quarantine(THIRD_PEER)), Ok(()));
+        if commits {
+            assert_eq!(cluster.put_to(CHILD, "z", "1"), Ok(Outcome::Done));
+        }
+    }
 }

@@ -63,7 +63,8 @@ impl Serving {
             Objection::NoMajorityLeft
             | Objection::Disconnected
             | Objection::LastCopy
-            | Objection::Unreliable(_) => {
+            | Objection::Unreliable(_)
+            | Objection::Corrupt(_) => {
                 self.soft.time_without_progress(self.now, operation.id) >= OBJECTION_WAIT
             }
         };

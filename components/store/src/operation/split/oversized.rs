@@ -29,15 +29,18 @@ impl Peer {
 
     /// Reports the region, if it is time and nothing else is under way.
     pub(crate) fn report_oversized(&mut self, now: Instant, placement: &dyn PlacementClient) {
-        let is_leader = self.is_leader();
+        if self.operations.oversized.as_ref().is_none_or(|oversized| now < oversized.report_at) {
+            return;
+        }
+        // Refused splits would use up the reports, and the region would stay too large after its repair.
+        let (is_leader, must_wait) = (self.is_leader(), self.check_split(now).is_err());
         let operations = &mut self.operations;
         let is_busy = operations.change.is_some()
             || operations.proposed.is_some()
             || operations.reached.is_some()
             || operations.merge.is_some()
             || self.group.configuration().is_joint();
-        let Some(oversized) = operations.oversized.as_mut().filter(|oversized| oversized.report_at <= now)
-        else {
+        let Some(oversized) = operations.oversized.as_mut() else {
             return;
         };
         let region = self.region.as_ref().filter(|region| region.epoch.version == oversized.version);
@@ -47,7 +50,7 @@ impl Peer {
             operations.oversized = None;
             return;
         };
-        if is_busy {
+        if is_busy || must_wait {
             oversized.report_at = now + SPLIT_REPORT_INTERVAL;
             return;
         }
