@@ -3,7 +3,7 @@
 //! A copy *counts* if it is heard, whole and undisputed, and has what was committed when the question was asked. Placement, the
 //! region's leader and the operator's commands each bring the facts that they have.
 
-use crate::{PeerIdentity, PeerRole, StoreId};
+use crate::{PeerId, PeerIdentity, PeerRole, StoreId};
 
 /// The facts about one copy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -97,6 +97,21 @@ impl<F: Fn(&PeerIdentity) -> CopyFacts> Copies<'_, F> {
         corrupt.map_or(Ok(()), |peer| Err(Objection::Corrupt(peer.store_id)))
     }
 
+    /// Returns the replicas to compare before the region goes to `goal`, because a voter that it drops may be the last correct
+    /// one. `None`: no comparison is needed. So a repair, which drops only silent or corrupt replicas, never waits for one.
+    pub fn to_compare_before(&self, goal: &[PeerIdentity]) -> Option<Vec<PeerId>> {
+        let takes_part = |peer: &&PeerIdentity| {
+            let CopyFacts { is_heard, is_current, is_whole } = (self.facts)(peer);
+            is_heard && is_whole && (is_current || peer.role != PeerRole::Learner)
+        };
+        let is_dropped = |peer: &PeerIdentity| voters(goal).all(|kept| kept.id != peer.id);
+        if self.is_disputed || !voters(self.peers).filter(takes_part).any(is_dropped) {
+            return None;
+        }
+        let members: Vec<_> = self.peers.iter().filter(takes_part).map(|peer| peer.id).collect();
+        (members.len() > 1).then_some(members)
+    }
+
     /// Checks that the region may go to these voters and learners. The leader promotes a peer only once it counts, so the
     /// check takes that for granted.
     pub fn check_change(&self, goal: &[PeerIdentity]) -> Result<(), Objection> {
@@ -146,7 +161,6 @@ fn voters(peers: &[PeerIdentity]) -> impl Iterator<Item = &PeerIdentity> {
 #[cfg(test)]
 mod tests {
     use super::{Objection::*, *};
-    use crate::PeerId;
 
     fn on(stores: impl IntoIterator<Item = u64>) -> Vec<PeerIdentity> {
         stores

@@ -438,6 +438,12 @@ pub const SCRUB_EVERY_MAX: Duration = REPLACE_AFTER_MAX;
 /// Comparisons of copies that run at one time. Each keeps an engine snapshot open on its stores.
 pub const SCRUBS_RUNNING_MAX: usize = 16;
 
+/// Further comparisons, before moves, in which one store takes part at one time. Its scrubber has room for both kinds.
+pub const MOVE_SCRUBS_PER_STORE_MAX: usize = 16;
+
+/// A comparison before a move waits only this part of its time for a replica that is silent, behind or on an unfit store.
+pub const MOVE_SCRUB_GRACE_PART: u32 = 10;
+
 /// Regions that the scrub passes over in one step, because they were verified of late or cannot be now.
 pub const SCRUB_SKIPS_MAX: usize = 1_024;
 

@@ -1,6 +1,6 @@
 //! The placement leader's question to [`types::Copies`]. No operation begins or goes on against the answer.
 
-use types::{Copies, CopyFacts, Feature, Goal, Objection, PeerIdentity, Region};
+use types::{Copies, CopyFacts, Feature, Goal, Objection, PeerId, PeerIdentity, Region};
 
 use super::serving::Serving;
 use crate::core::{api::OperationState, limits::OBJECTION_WAIT, operation::Operation};
@@ -47,6 +47,26 @@ impl Serving {
         // A leader that is not told of the dispute would wait.
         let is_told = self.settings.cluster_version.has(Feature::Healing);
         if is_told { Ok(()) } else { self.copies(region).check_change(goal.peers()) }
+    }
+
+    /// Returns the replicas that must be compared before an operation gets its goal; `None` if it need not wait.
+    pub(super) fn awaited_comparison(&self, operation: &Operation) -> Option<Vec<PeerId>> {
+        let region = self.find_region(operation.region_id)?;
+        if operation.goal.peers().is_empty()
+            || self.soft.scrubs.cleared_moves.contains(&operation.id)
+            || !self.settings.cluster_version.has(Feature::Scrub)
+        {
+            return None;
+        }
+        // A store that has only missed a few heartbeats is not lost, so dropping its replica is no repair.
+        let known = self.copies(region);
+        let facts = |peer: &PeerIdentity| CopyFacts {
+            is_heard: self.soft.may_be_live(self.now, peer.store_id)
+                && self.registry.member(peer.store_id).is_ok(),
+            ..(known.facts)(peer)
+        };
+        Copies { peers: &region.peers, is_disputed: self.verified_of(region.id).is_disputed, facts }
+            .to_compare_before(operation.goal.peers())
     }
 
     /// Ends an operation for which the region's leader would wait in vain, so that the scheduler can choose other copies.

@@ -167,15 +167,16 @@ impl Serving {
     }
 
     /// Returns the next goal of a region, and the store that leads it. A joint configuration needs none: its leader leaves it
-    /// unasked. Nor does an operation that waits for a silent store. If an operation has ended early of late, the goal is to
-    /// stay as it is, under that operation's id.
+    /// unasked. Nor does an operation that waits for a silent store or a comparison. If an operation has ended early of late,
+    /// the goal is to stay as it is, under that operation's id.
     pub(super) fn goal_for(&self, region_id: RegionId) -> Option<(StoreId, RegionGoal)> {
         let region = self.find_region(region_id)?;
         let store_id = self.soft.leader_store(region)?;
         if is_joint(region) {
             return None;
         }
-        let Some(operation) = self.operations.find_by_region(region_id) else {
+        let operation = self.operations.find_by_region(region_id);
+        let Some(operation) = operation.filter(|it| self.awaited_comparison(it).is_none()) else {
             let operation_id = self.soft.stopped_change(self.now, region_id)?;
             return Some((store_id, RegionGoal::stop(region, operation_id)));
         };
@@ -213,6 +214,9 @@ impl Serving {
                 Some(id) => format!("store {id} has not reported for a while"),
                 None => match operation.goal.leader().filter(|id| self.soft.is_suspected(*id)) {
                     Some(id) => format!("store {id} is suspected to be down"),
+                    None if self.awaited_comparison(operation).is_some() => {
+                        "the replicas are being compared".to_owned()
+                    }
                     None => status.reason,
                 },
             },
@@ -306,6 +310,15 @@ fn how_ended(
         learners.map(|peer| soft.load(peer.store_id).snapshot_bytes).fold(0, u64::wrapping_add);
     let progress = (operation.progress_percent(Some(region), seen), region.epoch, copied_bytes);
     let stage = operation.stage(region, seen);
+    // The comparison of a large region may outlast the limit for a stall, and has a deadline of its own.
+    if soft
+        .scrubs
+        .runs
+        .get(&region.id)
+        .is_some_and(|run| run.before_move.is_some_and(|it| it.operation_id == operation.id))
+    {
+        soft.forget_progress(operation.id);
+    }
     let since = soft.note_progress(now, operation.id, progress);
     if is_joint(region) {
         return None;

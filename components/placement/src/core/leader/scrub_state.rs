@@ -7,11 +7,13 @@ use types::{
     DamagedPeer, Digest, DigestCommand, Epoch, Index, Instant, PeerId, Region, RegionId, StoreId, WallTime,
 };
 
-use crate::core::request::Verification;
+use crate::core::{limits::SCRUBS_RUNNING_MAX, request::Verification};
 
 #[derive(Debug, Default)]
 pub(super) struct Scrubs {
     pub(super) runs: BTreeMap<RegionId, Run>,
+    /// The running operations whose comparison has found no difference.
+    pub(super) cleared_moves: BTreeSet<u64>,
     /// The regions to compare as soon as they are healthy.
     pub(super) wanted: BTreeSet<RegionId>,
     /// The peers that were outvoted in the last comparison of their region.
@@ -39,15 +41,29 @@ pub(super) struct Scrubs {
 #[derive(Debug)]
 pub(super) struct Run {
     pub(super) region: Region,
-    /// The peers that take part: all, unless one is damaged.
+    /// The peers that take part: all, unless one is damaged or a move cannot wait for it.
     pub(super) members: Vec<PeerId>,
     pub(super) command: DigestCommand,
     pub(super) deadline: Instant,
+    pub(super) before_move: Option<WaitingMove>,
     /// A new leader may propose the command a second time.
     pub(super) digests: BTreeMap<(Index, PeerId), Digest>,
 }
 
+/// The operation that waits for a comparison.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct WaitingMove {
+    pub(super) operation_id: u64,
+    /// The time from which it waits only for the digests of replicas that count, on fit stores.
+    pub(super) grace_until: Instant,
+}
+
 impl Scrubs {
+    /// Returns the number of comparisons that may begin. Those before moves have a limit of their own, and so delay no repair.
+    pub(super) fn room(&self) -> usize {
+        SCRUBS_RUNNING_MAX - self.runs.values().filter(|run| run.before_move.is_none()).count()
+    }
+
     pub(super) fn compared_regions(&self) -> BTreeSet<RegionId> {
         self.runs.keys().copied().collect()
     }

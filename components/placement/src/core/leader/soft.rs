@@ -252,6 +252,10 @@ impl Soft {
         step.at
     }
 
+    pub(super) fn forget_progress(&mut self, id: u64) {
+        self.steps.remove(&id);
+    }
+
     pub(super) fn time_without_progress(&self, now: Now, id: u64) -> Duration {
         self.steps.get(&id).map_or(Duration::ZERO, |step| now.monotonic.since(step.at))
     }
@@ -265,6 +269,7 @@ impl Soft {
     pub(super) fn end_operation(&mut self, now: Now, status: &OperationStatus) {
         let Operation { id, region_id, goal, .. } = &status.operation;
         self.steps.remove(id);
+        self.scrubs.cleared_moves.remove(id);
         if status.state != OperationState::Done && !goal.peers().is_empty() {
             self.stopped.insert(*region_id, (*id, now.monotonic));
         }

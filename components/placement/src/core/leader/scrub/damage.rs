@@ -5,7 +5,7 @@
 use types::{DamagedPeer, Digest, Feature, PeerRole, Region, RegionId, Soundness, StoreId};
 
 use super::{Serving, Transaction};
-use crate::core::{limits::SCRUBS_RUNNING_MAX, protocol::Order};
+use crate::core::protocol::Order;
 
 impl Serving {
     /// Takes the digests of a store's report, and its damaged peers in place of those that it has named before.
@@ -70,10 +70,10 @@ impl Serving {
             !scrubs.runs.contains_key(&it.region_id)
                 && (!scrubs.spare.contains(&it.peer_id) || scrubs.disputes.contains_key(&it.region_id))
         };
-        let room = SCRUBS_RUNNING_MAX - scrubs.runs.len();
+        let room = scrubs.room();
         let due: Vec<_> = scrubs.damaged_peers().filter(is_due).filter_map(members_of).take(room).collect();
         for (region_id, members) in due {
-            self.begin_run_of(region_id, members, true, txn);
+            self.begin_run_of(region_id, members, true, None, txn);
         }
     }
 

@@ -7,6 +7,7 @@
 
 mod damage;
 mod judge;
+mod moves;
 mod verdict;
 
 use std::{
@@ -19,7 +20,7 @@ use telemetry::names;
 use types::{DigestCommand, Feature, Instant, PeerId, Region, RegionId, WallTime};
 
 use super::{
-    scrub_state::{Run, Scrubs},
+    scrub_state::{Run, Scrubs, WaitingMove},
     serving::Serving,
     transact::Transaction,
 };
@@ -27,7 +28,7 @@ use crate::core::{
     api::{Error, Result},
     directory::Replacement,
     limits::{
-        GOAL_REPEAT_INTERVAL, SCRUB_DEADLINE, SCRUB_PAUSE_MAX, SCRUB_SKIPS_MAX, SCRUBS_RUNNING_MAX,
+        GOAL_REPEAT_INTERVAL, MOVE_SCRUB_GRACE_PART, SCRUB_DEADLINE, SCRUB_PAUSE_MAX, SCRUB_SKIPS_MAX,
         VERDICT_LIFE, VERDICTS_MAX,
     },
     protocol::Order,
@@ -107,6 +108,7 @@ impl Serving {
         let asked: Vec<_> = asked.map(|(id, _)| *id).collect();
         asked.into_iter().for_each(|region_id| self.begin_asked(region_id, txn));
         self.prove_other_copies(txn);
+        self.compare_before_moves(txn);
         if self.soft.scrubs.repeat_at <= now {
             self.repeat(txn);
         }
@@ -178,7 +180,7 @@ impl Serving {
         scrubs.paced_to = scrubs.paced_to.clamp(now - GOAL_REPEAT_INTERVAL, now + interval);
         for _ in 0..SCRUB_SKIPS_MAX {
             let scrubs = &mut self.soft.scrubs;
-            if scrubs.paced_to > now || scrubs.runs.len() >= SCRUBS_RUNNING_MAX {
+            if scrubs.paced_to > now || scrubs.room() == 0 {
                 return;
             }
             let region = scrubs.cursor.as_ref().map(|key| self.directory.find(key));
@@ -222,7 +224,7 @@ impl Serving {
         let region =
             self.find_region(region_id).filter(|_| self.operations.find_by_region(region_id).is_none());
         let members = region.map(|region| region.peers.iter().map(|peer| peer.id).collect());
-        members.is_some_and(|members| self.begin_run_of(region_id, members, is_urgent, txn))
+        members.is_some_and(|members| self.begin_run_of(region_id, members, is_urgent, None, txn))
     }
 
     fn begin_run_of(
@@ -230,11 +232,12 @@ impl Serving {
         region_id: RegionId,
         members: Vec<PeerId>,
         is_urgent: bool,
+        operation_id: Option<u64>,
         txn: &Transaction,
     ) -> bool {
         let scrubs = &self.soft.scrubs;
         let is_free = |region: &&Region| {
-            scrubs.runs.len() < SCRUBS_RUNNING_MAX
+            (operation_id.is_some() || scrubs.room() > 0)
                 && !scrubs.runs.contains_key(&region_id)
                 && !txn.changes_region(region_id)
                 && !region.configuration().is_joint()
@@ -244,12 +247,17 @@ impl Serving {
         let before = self.verified_of(region_id);
         let began = self.now.wall.max(since).max(WallTime(before.at.max(before.disputed_at).0 + 1));
         let size_bytes = self.soft.size(region_id).unwrap_or_default().size_bytes;
-        let deadline =
-            self.now.monotonic + SCRUB_DEADLINE + Duration::from_secs((size_bytes >> 20).min(1 << 20));
+        let time = SCRUB_DEADLINE + Duration::from_secs((size_bytes >> 20).min(1 << 20));
+        let (deadline, grace_until) =
+            (self.now.monotonic + time, self.now.monotonic + time / MOVE_SCRUB_GRACE_PART);
+        let before_move = operation_id.map(|operation_id| WaitingMove { operation_id, grace_until });
         let scrubs = &mut self.soft.scrubs;
         scrubs.last_began = began.max(WallTime(scrubs.last_began.0 + 1));
         let command = DigestCommand { began: scrubs.last_began, is_urgent };
-        scrubs.runs.insert(region_id, Run { region, members, command, deadline, digests: BTreeMap::new() });
+        scrubs.runs.insert(
+            region_id,
+            Run { region, members, command, deadline, before_move, digests: BTreeMap::new() },
+        );
         self.order_digest(region_id);
         true
     }

@@ -15,7 +15,7 @@ use crate::core::{
 impl Serving {
     /// Returns whether a comparison has ended.
     pub(super) fn end_run(&mut self, run: &Run, txn: &mut Transaction) -> bool {
-        let Run { region, members, command, deadline, digests } = run;
+        let Run { region, members, command, deadline, digests, .. } = run;
         if self.find_region(region.id) != Some(region) {
             // An urgent comparison is repeated.
             self.soft.scrubs.wanted.extend(command.is_urgent.then_some(region.id));
@@ -31,6 +31,7 @@ impl Serving {
         let has_damaged = members.iter().any(|id| self.soft.scrubs.is_damaged(region.id, *id));
         let (verdict, text) = match (self.verdict_on_damage(region).filter(|_| has_damaged), missing) {
             (Some(damaged), _) => damaged,
+            (None, Some(_)) if self.has_move_waited_enough(run, most) => self.compare(run, most, txn),
             (None, Some(_)) if self.now.monotonic < *deadline => return false,
             // A store that cannot send a digest must not keep the others from proving their copies.
             (None, Some(_)) if members.len() < region.peers.len() && !most.is_empty() => {
@@ -66,7 +67,8 @@ impl Serving {
             judge(region, digests, Verified { is_disputed: before.is_disputed && !is_decided, ..before });
         let row = if judgement == Judgement::Equal {
             scrubs.disputes.remove(&region.id);
-            let at = if members.len() == region.peers.len() { command.began } else { before.at };
+            // A missing digest is never equal.
+            let at = if digests.len() == region.peers.len() { command.began } else { before.at };
             Verified { at, ..Verified::default() }
         } else {
             scrubs.disputes.insert(region.id, (region.epoch, members.clone()));
@@ -78,9 +80,6 @@ impl Serving {
                 ..before
             }
         };
-        if row.at != before.at {
-            assert_eq!(digests.len(), region.peers.len(), "a missing digest is never equal");
-        }
         if row != before {
             txn.add(Row::Verified(region.id, row));
         }
@@ -89,6 +88,7 @@ impl Serving {
 
     fn compare(&mut self, run: &Run, digests: &[Digest], txn: &mut Transaction) -> (Verdict, String) {
         let (region, judgement) = (&run.region, self.record(run, digests, txn));
+        self.decide_move(run, judgement == Judgement::Equal, txn);
         let stores = |ids: &[PeerId]| {
             let mut ids: Vec<_> = ids.iter().filter_map(|id| Some(region.find_peer(*id)?.store_id)).collect();
             ids.sort_unstable();

@@ -198,7 +198,11 @@ impl Cluster {
     /// Follows goals until the placement leader sends no more. Returns the number of goals reached.
     pub(super) fn obey_all(&mut self) -> usize {
         let mut count = self.obey();
-        while !self.bench.goals.is_empty() {
+        // For a while after an operation has failed, each report is answered with the goal to stay as it is.
+        let is_stop = |regions: &BTreeMap<RegionId, Region>, goal: &RegionGoal| {
+            regions.get(&goal.region_id).is_some_and(|it| *goal == RegionGoal::stop(it, goal.operation_id))
+        };
+        while !self.bench.goals.iter().all(|(_, goal)| is_stop(&self.regions, goal)) {
             count += self.obey();
             assert!(count < 1_000, "the regions do not come to rest");
         }

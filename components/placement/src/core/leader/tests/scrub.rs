@@ -21,6 +21,8 @@ pub(super) struct Disks {
     /// The peers that have copied their rows, each with its first digest since.
     copied: BTreeMap<PeerId, WallTime>,
     digests: Vec<(StoreId, Digest)>,
+    /// The stores that send no digests.
+    mute: Vec<StoreId>,
 }
 
 impl Disks {
@@ -46,10 +48,12 @@ impl Cluster {
     /// Runs a command about damage. `None`: it is another one.
     ///
     /// - `rot 2 b 7` gives a copy that hash, `unreadable 2 b` lets its store find damage, and `copied 2 b` lets it take a snapshot.
+    /// - `mute b c` names all stores that send no digests.
     /// - `verify 2` works until there is a verdict. `verified` shows the age of each region's last sound comparison.
     pub(super) fn scrub(&mut self, words: &[&str]) -> Option<Output> {
         match words {
             ["verify", id] => return Some(self.verify(region_id(id))),
+            ["mute", names @ ..] => self.disks.mute = self.store_ids(names),
             ["verified"] => return Some(self.show_soundness()),
             [verb @ ("rot" | "unreadable" | "copied"), id, name, hash @ ..] => {
                 let peer_id = self.peer_id(region_id(id), self.store_id(name));
@@ -79,7 +83,9 @@ impl Cluster {
                             (self.disks.hashes.get(&peer_id).copied().unwrap_or(0), command.began);
                         let digest =
                             Digest { region_id, peer_id, began, index: Index(9), hash, own_since: *since };
-                        self.disks.digests.push((store_id, digest));
+                        if !self.disks.mute.contains(&store_id) {
+                            self.disks.digests.push((store_id, digest));
+                        }
                     }
                 }
             }

@@ -1,0 +1,74 @@
+//! The comparison before a planned move. A new replica is a copy of the leader's, so moves could replace every correct replica
+//! with one whose corruption nobody has seen yet. An operation that drops a healthy voter therefore gets no goal until the
+//! replicas have been compared, and fails if they differ.
+//!
+//! The wait is bounded: a replica that sends no digest is left out, since moving away from its store may be the only cure.
+
+use std::collections::BTreeMap;
+
+use types::{Digest, PeerIdentity, StoreId};
+
+use super::{Run, Serving, Transaction, judge::is_independent};
+use crate::core::{api::OperationState, limits::MOVE_SCRUBS_PER_STORE_MAX};
+
+impl Serving {
+    /// Begins the comparisons for which operations wait, the oldest first.
+    pub(super) fn compare_before_moves(&mut self, txn: &Transaction) {
+        let runs = &self.soft.scrubs.runs;
+        let waiting = self.operations.running().filter(|it| !runs.contains_key(&it.region_id));
+        let waiting: Vec<_> = waiting
+            .filter_map(|it| Some((it.id, it.region_id, it.why.is_empty(), self.awaited_comparison(it)?)))
+            .collect();
+        if waiting.is_empty() {
+            return;
+        }
+        let mut counts = BTreeMap::<StoreId, usize>::new();
+        for peer in runs.values().filter(|run| run.before_move.is_some()).flat_map(|run| &run.region.peers) {
+            *counts.entry(peer.store_id).or_default() += 1;
+        }
+        for (operation_id, region_id, is_of_operator, members) in waiting {
+            let region = self.find_region(region_id).filter(|it| self.soft.leader_store(it).is_some());
+            let Some(region) = region else { continue };
+            let store_ids: Vec<_> = region.peers.iter().map(|peer| peer.store_id).collect();
+            if store_ids
+                .iter()
+                .all(|id| counts.get(id).is_none_or(|count| *count < MOVE_SCRUBS_PER_STORE_MAX))
+                && self.begin_run_of(region_id, members, is_of_operator, Some(operation_id), txn)
+            {
+                store_ids.into_iter().for_each(|id| *counts.entry(id).or_default() += 1);
+            }
+        }
+    }
+
+    /// Returns whether the comparison before a move is judged by these digests, although some are missing.
+    pub(super) fn has_move_waited_enough(&self, run: &Run, digests: &[Digest]) -> bool {
+        let (now, copies) = (self.now.monotonic, self.copies(&run.region));
+        let is_expected = |peer: &PeerIdentity| {
+            run.members.contains(&peer.id)
+                && digests.iter().all(|digest| digest.peer_id != peer.id)
+                && copies.counts(peer)
+                && !self.soft.load(peer.store_id).is_unfit
+        };
+        // Replicas that were copied from one another prove nothing, so the missing one gets all the time there is.
+        let before = self.verified_of(run.region.id);
+        let is_conclusive = digests.iter().filter(|it| is_independent(it, before)).count() > 1;
+        run.before_move.is_some_and(|it| now >= it.grace_until)
+            && !digests.is_empty()
+            && (now >= run.deadline || (is_conclusive && !run.region.peers.iter().any(is_expected)))
+    }
+
+    /// Lets the operation of a region that was just compared go on, or ends it.
+    pub(super) fn decide_move(&mut self, run: &Run, are_equal: bool, txn: &mut Transaction) {
+        let region_id = run.region.id;
+        let Some(operation) = self.operations.find_by_region(region_id) else { return };
+        if are_equal && run.before_move.is_some_and(|it| it.operation_id == operation.id) {
+            self.soft.scrubs.cleared_moves.insert(operation.id);
+            self.push_goals(&[region_id]);
+        } else if !are_equal && self.awaited_comparison(operation).is_some() {
+            // It ends in the transaction that opens the dispute. Afterwards a removal would pass for the operator's verdict.
+            let reason =
+                format!("its replicas differ, so all of them stay: see `sheaf region verify {region_id}`");
+            self.draft_end(operation, OperationState::Failed, reason, txn);
+        }
+    }
+}
