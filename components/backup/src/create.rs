@@ -15,7 +15,7 @@ use types::{KeyMode, KeyRange, Pacer, StoredPair, WallTime};
 
 use crate::{
     BackupId, Error, Guarantee, Manifest, Objects, Origin, Progress, Repository, Result, Stores,
-    cut::{Cut, Piece, check_whole},
+    cut::{Cut, Piece, check_whole, flaws::Flaws},
     error::unless_damaged,
     limits::{CONCURRENCY, CUTS_LOST_MAX, RENEW_INTERVAL},
     repository::{
@@ -88,7 +88,7 @@ impl<O: Objects> Repository<O> {
         let base = if options.is_full { None } else { self.newest_manifest().await? };
         let upload = Upload::new(self, stores, id, options, progress, base).await?;
         let (mut kept, mut lost_count) = (self.living_cut(stores, id, kind).await?, 0);
-        let (cut, ranges) = loop {
+        let (cut, mut ranges) = loop {
             let cut = match kept.take() {
                 Some(cut) => cut,
                 None => Cut::take_whole(stores, &KeyRange::ALL, kind).await?,
@@ -101,6 +101,9 @@ impl<O: Objects> Repository<O> {
             }
             cut.unpin(stores).await;
         };
+        // A difference that was found during the upload may be older than the cut.
+        let flaws = Flaws::fetch(stores, &KeyRange::ALL).await?;
+        ranges.iter_mut().for_each(|range| flaws.mark(&range.keys, &mut range.state));
         let (&Cut { taken_at_millis, held_millis, ts, .. }, guarantee) = (&cut, options.guarantee);
         let (origin, timestamp) = (options.origin.clone(), (ts > 0).then(|| ts.to_string()));
         let manifest = Manifest { id, origin, guarantee, taken_at_millis, held_millis, timestamp, ranges };

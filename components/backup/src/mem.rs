@@ -12,8 +12,8 @@ use std::{
 use bytes::Bytes;
 use types::{
     CutReport, CutStep, Epoch, Index, Instant, KeyRange, LogEnd, LogPosition, OpenRestore, Page, Pair,
-    PeerId, PeerIdentity, PeerRole, PinRead, PinnedPeer, Region, RegionId, Restores, StoreId, StoredPair,
-    WallTime, txn::Timestamp,
+    PeerId, PeerIdentity, PeerRole, PinRead, PinnedPeer, Region, RegionId, RegionRoute, Restores, StoreId,
+    StoredPair, WallTime, txn::Timestamp,
 };
 
 use crate::{Error, Objects, Result, Stores, Target};
@@ -36,6 +36,7 @@ pub struct MemCluster {
     /// The time of both clocks. Only a sleep that ends moves it.
     pub now: Cell<Instant>,
     pub restores: RefCell<Restores>,
+    pub flawed_regions: RefCell<Vec<RegionRoute>>,
     /// The least owner that may write.
     pub fence: Cell<u64>,
     applied: Cell<Index>,
@@ -103,6 +104,11 @@ impl Stores for MemCluster {
     async fn restores(&self) -> Result<Restores> {
         yield_once().await;
         Ok(self.restores.borrow().clone())
+    }
+
+    fn flawed_regions(&self, range: &KeyRange) -> impl Future<Output = Result<Vec<RegionRoute>>> {
+        let routes = self.flawed_regions.borrow();
+        ready(Ok(routes.iter().filter(|route| route.region.range.overlaps(range)).cloned().collect()))
     }
 
     fn settle(&self, _: &KeyRange) -> impl Future<Output = Result<Option<(KeyRange, Timestamp)>>> {

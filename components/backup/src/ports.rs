@@ -4,8 +4,8 @@ use std::{collections::BTreeMap, time::Duration};
 
 use bytes::Bytes;
 use types::{
-    CutReport, CutStep, Instant, KeyRange, OpenRestore, Page, Pair, PinRead, Restores, StoreId, StoredPair,
-    txn::Timestamp,
+    CutReport, CutStep, Instant, KeyRange, OpenRestore, Page, Pair, PinRead, RegionRoute, Restores, StoreId,
+    StoredPair, txn::Timestamp,
 };
 
 use crate::Result;
@@ -31,6 +31,9 @@ pub trait Stores {
 
     /// Returns placement's record, with every change that it has acknowledged.
     fn restores(&self) -> impl Future<Output = Result<Restores>>;
+
+    /// Returns the regions of a range that are disputed or have a corrupt replica, as far as placement knows.
+    fn flawed_regions(&self, range: &KeyRange) -> impl Future<Output = Result<Vec<RegionRoute>>>;
 
     /// Returns the keys of transactions in a range, if there can be some, with a new timestamp. No transaction that commits up to
     /// that timestamp has a lock there any more.

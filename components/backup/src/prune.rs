@@ -26,7 +26,7 @@ use crate::{
 /// The backups to keep: those that one of the rules names, and always the newest sound one. Without a rule, all with a manifest.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Retention {
-    /// Damaged backups do not count.
+    /// Damaged and disputed backups do not count.
     pub last_count: Option<usize>,
     /// The age before the newest sound backup. So neither a wrong clock nor a schedule that has stopped empties the repository.
     pub within: Option<Duration>,
@@ -157,13 +157,13 @@ impl<O: Objects> Repository<O> {
             }
             entry.state = State::Damaged;
         }
-        let damaged: BTreeSet<_> =
-            entries.iter().filter(|entry| entry.state == State::Damaged).map(|entry| entry.id).collect();
-        if damaged.is_empty() {
+        let flawed: BTreeSet<_> =
+            entries.iter().filter(|entry| entry.state != State::Unfinished).map(|entry| entry.id).collect();
+        if flawed.is_empty() {
             return Ok(None);
         }
         // Another pruning may have removed the sound one for a backup that is newer than these entries.
-        Err(if self.list().await?.complete == damaged { Error::NoSoundBackup } else { Error::Contended })
+        Err(if self.list().await?.complete == flawed { Error::NoSoundBackup } else { Error::Contended })
     }
 
     /// Deletes the claims of backups that were removed while they finished. Only behind a sound backup can nothing come to rest

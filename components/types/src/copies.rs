@@ -78,6 +78,12 @@ impl<F: Fn(&PeerIdentity) -> CopyFacts> Copies<'_, F> {
         has_majority(self.peers, |peer| !is_gone(peer.store_id) && self.counts(peer))
     }
 
+    /// Returns whether a backup or an export may read a replica: a corrupt one only if no healthy one is heard.
+    pub fn may_read(&self, peer: &PeerIdentity) -> bool {
+        (self.facts)(peer).is_whole
+            || !voters(self.peers).map(&self.facts).any(|it| it.is_heard && it.is_whole)
+    }
+
     /// Checks that every copy counts. A merge needs that: it gives a region the flaws of both.
     pub fn check_all(&self) -> Result<(), Objection> {
         match self.peers.iter().find(|peer| !self.counts(peer)) {

@@ -25,6 +25,7 @@
 //!
 //! A cut is [whole](Cut::take_whole) if no restore of its keys was open before it, and placement's record is the same after it.
 
+pub(crate) mod flaws;
 mod judge;
 pub(crate) mod reader;
 
@@ -39,6 +40,7 @@ use futures::future::{Either, join_all, select};
 use serde::{Deserialize, Serialize};
 use types::{CutReport, CutStep, KeyRange, Page, PinRead, RegionId, Restores, StoreId, txn::Timestamp};
 
+use self::flaws::Flaws;
 use crate::{
     Error, Result, Stores,
     limits::{
@@ -85,7 +87,7 @@ pub(crate) struct Piece {
     #[serde(with = "encoded::range")]
     pub(crate) range: KeyRange,
     region_id: u64,
-    /// The name of the region's data: its id, its applied position, and the timestamp of its transactions.
+    /// The name of the region's data: its id, its applied position, the timestamp of its transactions, and the mark of a dispute.
     pub(crate) state: String,
     /// The stores with a proven peer in this state.
     stores: Vec<u64>,
@@ -112,7 +114,8 @@ impl Cut {
     ) -> Result<Cut> {
         for _ in 0..CUT_ATTEMPTS_MAX {
             let before = check_whole(stores, range).await?;
-            let cut = Cut::take(stores, range, guarantee).await?;
+            let flaws = Flaws::fetch(stores, range).await?;
+            let cut = Cut::take(stores, range, guarantee, &flaws).await?;
             let after = stores.restores().await;
             if after.as_ref().is_ok_and(|after| *after == before) {
                 return Ok(cut);
@@ -124,10 +127,15 @@ impl Cut {
     }
 
     /// Takes a cut that covers `range`.
-    pub(crate) async fn take(stores: &impl Stores, range: &KeyRange, guarantee: Guarantee) -> Result<Cut> {
+    pub(crate) async fn take(
+        stores: &impl Stores,
+        range: &KeyRange,
+        guarantee: Guarantee,
+        flaws: &Flaws,
+    ) -> Result<Cut> {
         let mut attempt = 1;
         loop {
-            match Cut::attempt(stores, range, guarantee, attempt).await {
+            match Cut::attempt(stores, range, guarantee, flaws, attempt).await {
                 Err(Error::NoCut { .. } | Error::Silent(_)) if attempt < CUT_ATTEMPTS_MAX => {}
                 taken => return taken,
             }
@@ -140,6 +148,7 @@ impl Cut {
         stores: &impl Stores,
         range: &KeyRange,
         guarantee: Guarantee,
+        flaws: &Flaws,
         number: u32,
     ) -> Result<Cut> {
         let all = stores.find().await?;
@@ -167,6 +176,7 @@ impl Cut {
         let mut listed = rounds.request(CutStep::Release, READ_TIMEOUT).await;
         // A late pin may be younger than the confirmations.
         listed.retain(|store_id, _| pinned.contains_key(store_id));
+        flaws.drop_corrupt(&mut listed);
         match judge::cover(range, &listed, &confirmed) {
             Ok(mut pieces) => {
                 for piece in &mut pieces {
@@ -175,6 +185,7 @@ impl Cut {
                     {
                         piece.state += &format!("@{ts}");
                     }
+                    flaws.mark(&piece.range, &mut piece.state);
                 }
                 let mut walls: Vec<_> = pinned.values().map(|report| report.wall.0).collect();
                 walls.sort_unstable();

@@ -1,12 +1,19 @@
 //! The reader of a cluster's pairs with their expiry, which scans do not show.
 
-use std::{cell::Cell, rc::Rc};
+use std::{
+    cell::{Cell, RefCell},
+    collections::BTreeSet,
+    rc::Rc,
+};
 
 use bytes::Bytes;
 use futures::lock::Mutex;
 use types::{Instant, KeyRange, Page, WallTime};
 
-use super::{Cut, Guarantee};
+use super::{
+    Cut, Guarantee,
+    flaws::{Flaws, disputed_region},
+};
 use crate::{Error, Result, Stores, limits::CUTS_LOST_MAX};
 
 /// A reader of one range. Each page has every write that was acknowledged before the first read, or before the first one after
@@ -22,6 +29,8 @@ pub struct Reader<'a, S> {
     clock: Cell<Option<(WallTime, Instant)>>,
     /// The timestamp of the first whole cut, and the revision of restores before it.
     snapshot: Cell<Option<(u64, u64)>>,
+    /// The regions that were disputed at one of the cuts.
+    disputed: RefCell<BTreeSet<u64>>,
 }
 
 impl<'a, S: Stores> Reader<'a, S> {
@@ -39,6 +48,7 @@ impl<'a, S: Stores> Reader<'a, S> {
             cut: Mutex::default(),
             clock: Cell::default(),
             snapshot: Cell::default(),
+            disputed: RefCell::default(),
         }
     }
 
@@ -91,6 +101,14 @@ impl<'a, S: Stores> Reader<'a, S> {
         Ok(WallTime(wall.0 + u64::try_from(self.stores.now().since(at).as_millis()).unwrap_or_default()))
     }
 
+    /// Returns the regions whose pages may have come from a wrong replica: they were disputed at a cut, or are by now.
+    pub async fn disputed_regions(&self) -> Result<Vec<u64>> {
+        let flaws = Flaws::fetch(self.stores, &self.range).await?;
+        let mut ids = self.disputed.borrow_mut();
+        ids.extend(flaws.disputed().map(|route| route.region.id.0));
+        Ok(ids.iter().copied().collect())
+    }
+
     /// Drops the pins.
     pub async fn close(&self) {
         self.snapshot.take();
@@ -129,8 +147,11 @@ impl<'a, S: Stores> Reader<'a, S> {
         let cut = if self.is_whole {
             Box::pin(self.take_whole()).await?
         } else {
-            Box::pin(Cut::take(self.stores, &self.range, Guarantee::PerRegion)).await?
+            Box::pin(Cut::take(self.stores, &self.range, Guarantee::PerRegion, &Flaws::default())).await?
         };
+        self.disputed
+            .borrow_mut()
+            .extend(cut.pieces.iter().filter_map(|piece| disputed_region(&piece.state)));
         self.clock.set(Some((WallTime(cut.taken_at_millis), self.stores.now())));
         Ok(Rc::clone(own.insert(Rc::new(cut))))
     }

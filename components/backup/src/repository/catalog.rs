@@ -23,6 +23,8 @@ pub enum State {
     /// Its manifest is sound, and each chunk is there with its size. Only [`Repository::verify`] reads the chunks.
     Complete,
     Damaged,
+    /// It is complete, but has a region whose replicas differed. It can be restored, and replaces no other backup.
+    Disputed,
 }
 
 /// The facts of a manifest, without its chunks.
@@ -50,9 +52,11 @@ impl<O: Objects> Repository<O> {
             };
             if listing.complete.contains(&id) {
                 let manifest = unless_damaged(self.manifest(id).await)?;
-                let is_complete =
-                    manifest.as_ref().is_some_and(|manifest| manifest.check_sizes(&sizes).is_ok());
-                entry.state = if is_complete { State::Complete } else { State::Damaged };
+                entry.state = match manifest.as_ref().filter(|it| it.check_sizes(&sizes).is_ok()) {
+                    Some(it) if it.disputed_regions(&KeyRange::ALL).is_empty() => State::Complete,
+                    Some(_) => State::Disputed,
+                    None => State::Damaged,
+                };
                 entry.summary = manifest.map(|manifest| Summary {
                     totals: manifest.totals(&KeyRange::ALL),
                     cluster_id: manifest.origin.cluster_id,
@@ -75,6 +79,7 @@ impl From<State> for &'static str {
             State::Unfinished => "unfinished",
             State::Complete => "complete",
             State::Damaged => "damaged",
+            State::Disputed => "disputed",
         }
     }
 }

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use types::KeyRange;
 
 use super::encoded;
-use crate::{BackupId, Error, Guarantee};
+use crate::{BackupId, Error, Guarantee, cut::flaws::disputed_region};
 
 /// The description of a complete backup. It names all chunks, also those that earlier backups have uploaded.
 #[derive(Debug, Serialize, Deserialize)]
@@ -90,6 +90,16 @@ impl Manifest {
             totals.new_bytes += if chunk.backup == self.id { chunk.object_bytes } else { 0 };
         }
         totals
+    }
+
+    /// Returns the regions with keys of `range` whose replicas differed, so that the backup may have wrong values.
+    #[must_use]
+    pub fn disputed_regions(&self, range: &KeyRange) -> Vec<u64> {
+        self.ranges
+            .iter()
+            .filter(|own| own.keys.overlaps(range))
+            .filter_map(|own| disputed_region(&own.state))
+            .collect()
     }
 
     pub(crate) fn chunks(&self) -> impl Iterator<Item = &Chunk> {

@@ -6,6 +6,7 @@ use proto::placement::{ChangeSettings, LastBackup};
 use types::{Feature, WallTime};
 
 use super::{
+    failure::warn_of_disputes,
     moments,
     storage::{IfMissing, Place, Storage},
     stores::Cluster,
@@ -97,6 +98,11 @@ pub(super) async fn run(args: Args) -> Result<Code> {
     }
     damage.map_or(Ok(()), Err)?;
     print_line(&summary(&created));
+    let disputed = created.manifest.disputed_regions(&KeyRange::ALL);
+    if !disputed.is_empty() {
+        print_line("It can be restored, but neither `backup prune` nor `sheaf status` counts it.");
+        return Ok(warn_of_disputes("the backup", &disputed));
+    }
     let unread = format!("To read it back: {} --id {}", args.place.command("verify"), created.manifest.id);
     print_line(if args.verify { "It was read back, and is sound." } else { &unread });
     Ok(record(&cluster, &created).await)

@@ -7,7 +7,7 @@ use super::{
     KEY_FILE_VARIABLE,
     records::{key_text, restore_text},
 };
-use crate::{Code, Failure, units};
+use crate::{Code, Failure, print_error, units};
 
 /// The most regions that an error names.
 const NAMED_MAX: usize = 10;
@@ -26,30 +26,67 @@ pub(super) fn of(error: Error, key_mode: KeyMode) -> Failure {
         Error::Port(error) => error.downcast().map_or_else(|_| Failure::new(Code::Failed, &text), |own| *own),
         Error::Silent(_) => Failure::new(Code::Unreachable, text),
         Error::NoCut { key, regions, silent } => no_cut(&key_text(&key), &regions, &silent),
-        Error::PinLost { .. } => Failure::new(Code::Unavailable, "the stores have lost too many cuts").because(&error).hint("look at `sheaf check`"),
+        Error::PinLost { .. } => Failure::new(Code::Unavailable, "the stores have lost too many cuts")
+            .because(&error)
+            .hint("look at `sheaf check`"),
         Error::Damaged { .. } => Failure::new(Code::Failed, "the repository is damaged")
             .because(&error)
             .hint("`sheaf backup verify` names the backups that this concerns"),
         Error::LaterFormat { .. } => hinted(Code::Refused, "use a newer binary"),
-        Error::OtherCluster(_) => hinted(Code::Refused, "give each cluster a directory or a prefix of its own"),
+        Error::OtherCluster(_) => {
+            hinted(Code::Refused, "give each cluster a directory or a prefix of its own")
+        }
         Error::Overtaken(_) | Error::Contended => hinted(Code::Failed, "look at `sheaf backup list`"),
-        Error::Key(KeyFlaw::Missing | KeyFlaw::Wrong) => refused(&format!("name its key with --key-file, or in {KEY_FILE_VARIABLE}")),
-        Error::Key(KeyFlaw::Needless) => refused(&format!("leave out --key-file and {KEY_FILE_VARIABLE}. To encrypt, begin a new repository")),
+        Error::Key(KeyFlaw::Missing | KeyFlaw::Wrong) => {
+            refused(&format!("name its key with --key-file, or in {KEY_FILE_VARIABLE}"))
+        }
+        Error::Key(KeyFlaw::Needless) => refused(&format!(
+            "leave out --key-file and {KEY_FILE_VARIABLE}. To encrypt, begin a new repository"
+        )),
         Error::NoBackup(_) => hinted(Code::NotFound, "look at `sheaf backup list`"),
-        Error::NoSoundBackup => Failure::new(Code::Failed, "nothing was removed: every backup is damaged")
-            .hint("`sheaf backup verify` names the damage, and `sheaf backup create --full` makes a sound backup"),
-        Error::Needed { .. } => refused("`sheaf backup list` shows the backups, and --forget-restores ends their claims"),
+        Error::NoSoundBackup => Failure::new(
+            Code::Failed,
+            "nothing was removed: every backup is damaged or disputed",
+        )
+        .hint(
+            "`sheaf backup verify` names the damage, and `sheaf backup create --full` makes a sound backup",
+        ),
+        Error::Needed { .. } => {
+            refused("`sheaf backup list` shows the backups, and --forget-restores ends their claims")
+        }
         Error::RestoreOpen(open) => Failure::new(Code::Refused, restore_text(&open, key_mode))
             .hint("wait for that restore, repeat its command, or end it: sheaf backup abandon"),
-        Error::RestoreChanged => hinted(Code::Failed, "this one has stopped: look at `sheaf status` before you repeat it"),
-        Error::NotEmpty(key) => Failure::new(Code::Refused, format!("nothing was done: {text}, such as \"{}\"", key_text(&key)))
-            .hint("say --replace to delete them, or name an empty range with --prefix"),
-        Error::NotFenced { ref key, .. } => Failure::new(Code::Unavailable, format!("the region of key \"{}\" takes no write, and the restore stays open", key_text(key)))
-            .because(&error)
-            .hint("look at `sheaf status`, and repeat the command"),
-        Error::Differs { key, how } => Failure::new(Code::Failed, format!("the cluster differs from the backup: key \"{}\" {how}", key_text(&key)))
-            .hint("stop the clients that write this range, and repeat the command with --replace"),
+        Error::RestoreChanged => {
+            hinted(Code::Failed, "this one has stopped: look at `sheaf status` before you repeat it")
+        }
+        Error::NotEmpty(key) => {
+            Failure::new(Code::Refused, format!("nothing was done: {text}, such as \"{}\"", key_text(&key)))
+                .hint("say --replace to delete them, or name an empty range with --prefix")
+        }
+        Error::NotFenced { ref key, .. } => Failure::new(
+            Code::Unavailable,
+            format!("the region of key \"{}\" takes no write, and the restore stays open", key_text(key)),
+        )
+        .because(&error)
+        .hint("look at `sheaf status`, and repeat the command"),
+        Error::Differs { key, how } => Failure::new(
+            Code::Failed,
+            format!("the cluster differs from the backup: key \"{}\" {how}", key_text(&key)),
+        )
+        .hint("stop the clients that write this range, and repeat the command with --replace"),
     }
+}
+
+/// Warns that a backup or an export has keys of these disputed regions, if there are any. Returns the exit code.
+pub(crate) fn warn_of_disputes(subject: &str, region_ids: &[u64]) -> Code {
+    let Some(first) = region_ids.first() else { return Code::Done };
+    print_error(&format!(
+        "WARNING: {subject} may have wrong values. It has {} ({}), whose replicas differed.\n\
+         To see the keys, in the cluster that they came from: sheaf region verify {first}",
+        units::counted(region_ids.len() as u64, "disputed region"),
+        units::listed(&region_ids[..region_ids.len().min(NAMED_MAX)]),
+    ));
+    Code::Attention
 }
 
 fn no_cut(key: &str, regions: &[RegionId], silent: &[StoreId]) -> Failure {

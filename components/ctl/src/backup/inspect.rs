@@ -110,12 +110,21 @@ pub(super) async fn verify(Args { place, id, output }: Args) -> Result<Code> {
         if ids.is_empty() {
             return Err(place.no_backup(id));
         }
-        Ok(verdict(&place, &ids, &unfinished, &verified))
+        let entries = repository.catalog(id).await?;
+        let disputed: Vec<_> =
+            entries.iter().filter(|it| it.state == State::Disputed).map(|it| it.id).collect();
+        Ok(verdict(&place, &ids, &unfinished, &disputed, &verified))
     };
     output.show(answer).await
 }
 
-fn verdict(place: &Place, ids: &[BackupId], unfinished: &[BackupId], verified: &Verified) -> Answer {
+fn verdict(
+    place: &Place,
+    ids: &[BackupId],
+    unfinished: &[BackupId],
+    disputed: &[BackupId],
+    verified: &Verified,
+) -> Answer {
     let Verified { chunk_count, stored_bytes, damage, .. } = verified;
     let sound: Vec<_> = ids.iter().filter(|id| damage.iter().all(|it| !it.backups.contains(id))).collect();
     let (backups, chunks) =
@@ -132,18 +141,21 @@ fn verdict(place: &Place, ids: &[BackupId], unfinished: &[BackupId], verified: &
         let backups: Vec<_> = damage.backups.iter().map(BackupId::to_string).collect();
         [damage.object.clone().into(), backups.join(",").into(), damage.cause.clone().into()]
     };
-    let data = json!({ "sound": sound, "unfinished": unfinished, "chunks": chunk_count, "stored_bytes": stored_bytes, "damage": damage });
+    let data = json!({ "sound": sound, "unfinished": unfinished, "disputed": disputed, "chunks": chunk_count, "stored_bytes": stored_bytes, "damage": damage });
     let remark =
         |id| format!("Backup {id} has no manifest: it runs, was interrupted, or has lost that object.");
     Answer::new("sheaf.backup.verify/v1", data, head)
         .table("damage", Table::new([Left("OBJECT"), Left("BACKUPS"), Left("CAUSE")], damage.iter().map(row)))
         .foot(unfinished.iter().map(remark))
         .foot(
+            disputed.iter().map(|id| format!("Backup {id} may have wrong values: it has a disputed region.")),
+        )
+        .foot(
             (!damage.is_empty()).then(|| {
                 format!("To make a backup that needs none of them: {} --full", place.command("create"))
             }),
         )
-        .code_if(!unfinished.is_empty(), Code::Attention)
+        .code_if(!unfinished.is_empty() || !disputed.is_empty(), Code::Attention)
         .code_if(!damage.is_empty(), Code::Failed)
 }
 

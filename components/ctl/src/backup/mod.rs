@@ -1,7 +1,7 @@
 //! `sheaf backup`. The crate `backup` has the procedures. Here they get their ports, and their results get words.
 
 mod create;
-mod failure;
+pub(crate) mod failure;
 mod inspect;
 mod prune;
 pub(crate) mod records;

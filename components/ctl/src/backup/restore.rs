@@ -7,6 +7,7 @@ use tokio::time::timeout;
 use types::{Feature, KeyMode, memcomparable};
 
 use super::{
+    failure::warn_of_disputes,
     moments, prompt,
     records::{keys_text, restore_text},
     storage::{IfMissing, Place, Storage},
@@ -66,7 +67,7 @@ pub(super) async fn run(args: Args) -> Result<Code> {
     let options = RestoreOptions {
         id: args.id,
         cluster_id,
-        range,
+        range: range.clone(),
         region_bytes,
         replaces: args.replace,
         is_resumed: false,
@@ -80,11 +81,12 @@ pub(super) async fn run(args: Args) -> Result<Code> {
         prepared => prepared?,
     };
     check_cluster(&args, &cluster, &restore.manifest)?;
+    let code = warn_of_disputes("the backup", &restore.manifest.disputed_regions(&range));
     let done = Box::pin(carry_out(&args, &cluster, &restore)).await;
     if done.is_err() && args.changing.can_be_agreed() {
         drop(timeout(WITHDRAW_TIMEOUT, restore.withdraw()).await);
     }
-    done.map(|()| Code::Done)
+    done.map(|()| code)
 }
 
 pub(super) async fn abandon(changing: Changing) -> Result<Code> {

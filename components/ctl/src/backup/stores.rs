@@ -11,7 +11,10 @@ use backup::{Error, Stores, Target};
 use client::{Bytes, KeyRange, Loader, Pair};
 use futures::future::join_all;
 use proto::{
-    admin::{self, ClusterStatusResponse, CutRequest, FenceRequest, backup_client::BackupClient},
+    admin::{
+        self, ClusterStatusResponse, CutRequest, FenceRequest, ListRegionsRequest,
+        backup_client::BackupClient,
+    },
     pdpb::{RequestHeader, SplitAndScatterRegionsRequest, pd_client::PdClient},
     placement::{ChangeSettings, GetRestores},
 };
@@ -22,12 +25,13 @@ use tokio::{
 use tonic::{Response, Status};
 use types::{
     ClusterSettings, ClusterVersion, CutReport, CutStep, Feature, KeyMode, OpenRestore, Page, PinRead,
-    Restores, StoreId, StoredPair, size::needs_version_3, txn::Timestamp,
+    RegionRoute, Restores, StoreId, StoredPair, size::needs_version_3, txn::Timestamp,
 };
 
 use super::records::{Records, key_text};
 use crate::{
-    Code, Context, Endpoints, Failure, Result, cluster::store_lines, context::Channel, request::patiently,
+    Code, Context, Endpoints, Failure, Result, cluster::store_lines, context::Channel, print_error,
+    request::patiently,
 };
 
 /// The longest silence of a store. It is longer than a split with its scatter; the procedures wait less for all else.
@@ -56,11 +60,16 @@ pub(crate) struct Cluster {
     /// The loader of a restore's owner. A command is one owner at most.
     writer: OnceCell<Loader>,
     began: Instant,
+    /// True once placement has not answered the question for flawed regions. The command warns only once.
+    lacks_placement: Cell<bool>,
 }
 
 impl Cluster {
     pub(crate) async fn connect(endpoints: &Endpoints) -> Result<Cluster> {
-        let given = endpoints.context()?;
+        Cluster::behind(endpoints.context()?).await
+    }
+
+    pub(crate) async fn behind(given: Context) -> Result<Cluster> {
         let (row, status) = given.settings().await?;
         let malformed =
             |error| Failure::new(Code::Failed, "the cluster's settings are malformed").because(&error);
@@ -74,6 +83,7 @@ impl Cluster {
             writer: OnceCell::new(),
             loader: OnceCell::new(),
             began: Instant::now(),
+            lacks_placement: Cell::default(),
         };
         cluster.note_stores(&cluster.status)?;
         Ok(cluster)
@@ -194,6 +204,37 @@ impl Stores for Cluster {
             }
         }
         self.remembered_restores().await
+    }
+
+    /// A backup is needed most when placement is lost, so the command goes on without an answer.
+    async fn flawed_regions(&self, range: &KeyRange) -> backup::Result<Vec<RegionRoute>> {
+        if !self.version.get().has(Feature::Scrub) {
+            return Ok(Vec::new());
+        }
+        let key_mode = self.settings.key_mode;
+        let [start_key, end_key] =
+            [&range.start_key, &range.end_key].map(|key| key_mode.named_bound(key.clone()));
+        let filter = ListRegionsRequest {
+            has_only_own: self.status.has_only_own_regions,
+            ..ListRegionsRequest::default()
+        };
+        let listed =
+            match Box::pin(self.any().filtered_regions(KeyRange { start_key, end_key }, filter)).await {
+                Err(failure) if failure.may_pass() => None,
+                listed => Some(listed.map_err(Error::port)?),
+            };
+        if (listed.is_none() || self.status.is_from_memory) && !self.lacks_placement.replace(true) {
+            print_error(
+                "WARNING: placement does not answer, so a region whose replicas differ may go unnoticed.",
+            );
+        }
+        let stored = |view| {
+            let mut route = RegionRoute::try_from(view).map_err(Error::port)?;
+            route.region.range = key_mode.stored_range(route.region.range);
+            Ok(route)
+        };
+        let views = listed.into_iter().flatten().map(|it| it.view);
+        views.filter(|view| view.is_disputed || !view.damaged_peers.is_empty()).map(stored).collect()
     }
 
     async fn settle(&self, range: &KeyRange) -> backup::Result<Option<(KeyRange, Timestamp)>> {

@@ -12,7 +12,7 @@ use tempfile::NamedTempFile;
 use super::file::{Format, RowWriter};
 use crate::{
     Code, Endpoints, Failure, Result,
-    backup::stores::Cluster,
+    backup::{failure::warn_of_disputes, stores::Cluster},
     key_format::{KeyFormat, RangeArgs},
     print_line, units,
 };
@@ -43,10 +43,11 @@ pub(super) async fn run(args: Args) -> Result<Code> {
         .is_some_and(|ending| ending.eq_ignore_ascii_case("csv"));
     let format = args.format.unwrap_or(if is_csv { Format::Csv } else { Format::Jsonl });
     let Some(path) = out else {
-        return match export(&args.endpoints, range, format, io::stdout().lock()).await? {
+        let (written, code) = export(&args.endpoints, range, format, io::stdout().lock()).await?;
+        return match written {
             // The reader may have gone away (`| head`), which is no failure.
             Err(error) if error.kind() != io::ErrorKind::BrokenPipe => Err(unwritable("the keys", &error)),
-            Ok(_) | Err(_) => Ok(Code::Done),
+            Ok(_) | Err(_) => Ok(code),
         };
     };
     let name = path.display().to_string();
@@ -56,7 +57,7 @@ pub(super) async fn run(args: Args) -> Result<Code> {
     }
     let file =
         NamedTempFile::new_in(path.parent().unwrap_or(&path)).map_err(|error| unwritable(&name, &error))?;
-    let written = export(&args.endpoints, range, format, file.as_file()).await?;
+    let (written, code) = export(&args.endpoints, range, format, file.as_file()).await?;
     let key_count = written.and_then(|key_count| {
         file.as_file().sync_all()?;
         file.persist_noclobber(&path)?;
@@ -66,16 +67,16 @@ pub(super) async fn run(args: Args) -> Result<Code> {
         "{name} has {}.",
         units::counted(key_count.map_err(|error| unwritable(&name, &error))?, "key")
     ));
-    Ok(Code::Done)
+    Ok(code)
 }
 
-/// Returns the number of keys. The inner error is that of `sink`.
+/// Returns the number of keys, or the error of `sink`, and the exit code.
 async fn export(
     endpoints: &Endpoints,
     range: KeyRange,
     format: Format,
     sink: impl Write,
-) -> Result<io::Result<u64>> {
+) -> Result<(io::Result<u64>, Code)> {
     let cluster = Cluster::connect(endpoints).await?;
     let key_mode = cluster.settings.key_mode;
     let range = key_mode.stored_range(range);
@@ -105,7 +106,9 @@ async fn export(
         _ = tokio::signal::ctrl_c() => Err(Failure::new(Code::Interrupted, "interrupted: the export is incomplete")),
     };
     reader.close().await;
-    copied
+    let written = copied?;
+    let disputed = reader.disputed_regions().await.map_err(|error| cluster.failure(error))?;
+    Ok((written, warn_of_disputes("the export", &disputed)))
 }
 
 fn unwritable(name: &str, error: &io::Error) -> Failure {

@@ -4,7 +4,9 @@ use std::{future::ready, time::Duration};
 
 use backup::{Error, Result, Stores};
 use futures::channel::oneshot;
-use types::{CutReport, CutStep, Instant, KeyRange, Page, PinRead, Restores, StoreId, txn::Timestamp};
+use types::{
+    CutReport, CutStep, Instant, KeyRange, Page, PinRead, RegionRoute, Restores, StoreId, txn::Timestamp,
+};
 
 use crate::{
     port::{Order, Port},
@@ -19,6 +21,11 @@ impl Stores for Port {
     /// Backups are restored into a map, and never into the simulated cluster.
     fn restores(&self) -> impl Future<Output = Result<Restores>> {
         ready(Ok(Restores::default()))
+    }
+
+    /// Simulated backups do not ask placement: wrong values stand only under keys that no client checks.
+    fn flawed_regions(&self, _: &KeyRange) -> impl Future<Output = Result<Vec<RegionRoute>>> {
+        ready(Ok(Vec::new()))
     }
 
     /// The transactions' lock resolver does the work, over its own port.
