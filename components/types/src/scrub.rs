@@ -1,6 +1,6 @@
 //! The comparison of a region's copies (`docs/internals/scrub.md`).
 
-use crate::{Index, PeerId, RegionId, WallTime};
+use crate::{Index, PeerId, RegionId, StoreId, WallTime};
 
 /// The command at which every peer hashes the region's rows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,6 +22,8 @@ pub struct Digest {
     pub hash: u64,
     /// The first comparison since the peer has copied rows from another one. Zero: there was none.
     pub own_since: WallTime,
+    /// The store that sent the peer's last snapshot, if that is known.
+    pub copied_from: Option<StoreId>,
 }
 
 impl Digest {

@@ -71,6 +71,8 @@ pub enum Feature {
     LinkReports,
     /// The settings in the surveys of a recovery, and the order that gives every survivor the newest ones.
     RecoveredSettings,
+    /// The store from which a replica has got its last snapshot, in its apply state and in its digests.
+    SnapshotSources,
 }
 
 impl Feature {
@@ -103,7 +105,10 @@ impl Feature {
             | Feature::WorkingRoom
             | Feature::RangeRequests
             | Feature::Probes => ClusterVersion(3),
-            Feature::EntryRefusals | Feature::LinkReports | Feature::RecoveredSettings => ClusterVersion(4),
+            Feature::EntryRefusals
+            | Feature::LinkReports
+            | Feature::RecoveredSettings
+            | Feature::SnapshotSources => ClusterVersion(4),
         }
     }
 }

@@ -9,6 +9,7 @@ messages! {
     DigestCommand => vocabulary::DigestCommand { began as began_at_millis if is_set, is_urgent }
     Digest => wire::Digest {
         region_id, peer_id, began as began_at_millis, index, hash, own_since as own_since_millis,
+        copied_from as copied_from_store_id,
     }
     DamagedPeer => wire::DamagedPeer { region_id, peer_id, is_quarantined }
 }

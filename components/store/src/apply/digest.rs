@@ -17,7 +17,15 @@ impl Applier {
         let time = RegionTime { clock: self.state.region_clock, present: WallTime(0) };
         let rows = RegionRows::new(region_id, &self.region.range);
         shared.router.scrubber.send(Box::new(Hashing {
-            digest: Digest { region_id, peer_id, began, index, hash: 0, own_since },
+            digest: Digest {
+                region_id,
+                peer_id,
+                began,
+                index,
+                hash: 0,
+                own_since,
+                copied_from: self.state.copied_from,
+            },
             is_urgent,
             snapshot: shared.kv.bulk_snapshot(),
             files: shared.kv.file_reader(),

@@ -54,6 +54,8 @@ pub(crate) struct ReceivedSnapshot {
 pub(crate) struct SnapshotInstall {
     /// The durable record.
     pub(crate) record: engine::LifecycleRecord,
+    /// The store that has sent it. The record lacks it, so a start that repeats the effect does not know it.
+    pub(crate) source: types::StoreId,
     /// The size that was counted while the data came.
     pub(crate) size: RegionSize,
 }

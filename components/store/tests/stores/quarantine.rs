@@ -63,6 +63,9 @@ fn peers_hash_their_rows_at_one_index_and_tell_since_when_they_are_their_own() {
         "{first:?}"
     );
     assert_eq!(first.map(|digest| digest.own_since), [Digest::ALWAYS, WallTime(50), WallTime(50)]);
+    assert_eq!(first.map(|digest| digest.copied_from), [None, Some(FIRST), Some(FIRST)]);
+    let sources = digests(&mut three_voters(ClusterVersion(3)), 50).map(|digest| digest.copied_from);
+    assert_eq!(sources, [None; 3], "version 3 does not have the field");
 
     overwrite(&cluster, THIRD, "a", b"\x002");
     let [one, two, three] = digests(&mut cluster, 60);

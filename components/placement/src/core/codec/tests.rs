@@ -210,6 +210,7 @@ pub(super) fn full_report() -> StoreReport {
             index: types::Index(2),
             hash: 3,
             own_since: WallTime(4),
+            copied_from: Some(StoreId(5)),
         }],
         used_regions: vec![RegionId(7)],
         record: record(1),

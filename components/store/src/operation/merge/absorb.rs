@@ -141,17 +141,16 @@ pub(in crate::operation) fn write_effect(
         keep_past_ends(&mut past_ends);
     }
     let trace = SplitTrace { change_id: *change_id, regions: vec![region.clone()], past_ends };
+    // The later snapshot of the two counts, and zero is the latest.
+    let ApplyState { own_since, copied_from, .. } =
+        std::cmp::max_by_key(state, absorbed, |it| it.own_since.0.wrapping_sub(1));
     let state = ApplyState {
         position: *position,
         // Values expire by the region clock, which never goes back.
         region_clock: state.region_clock.max(absorbed.region_clock),
         size: state.size.join(&absorbed.size),
-        // The later of the two counts, and zero is the latest.
-        own_since: [state, absorbed]
-            .map(|it| it.own_since)
-            .into_iter()
-            .max_by_key(|at| at.0.wrapping_sub(1))
-            .unwrap_or_default(),
+        own_since,
+        copied_from,
     };
     put_rows(rows, region, Some(&trace), &state);
     rows.delete(&[&keys::merge_key(region.id)]);

@@ -126,7 +126,8 @@ impl Peer {
             },
         };
         out.batch.records.push(record.clone());
-        let install = Box::new(SnapshotInstall { record, size: received.size });
+        let install =
+            Box::new(SnapshotInstall { record, source: received.header.from.store_id, size: received.size });
         let stage = InstallStage::Recording(ready_number, install);
         self.operations.installing = Some(Box::new((meta.position.index, stage)));
     }

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use engine::{EndedPeer, KvBatch, KvEngine, LifecycleChange, LifecycleRecord};
+use types::Feature;
 
 use crate::{
     apply::ApplyWorker,
@@ -23,7 +24,7 @@ pub(super) const WITH_PAIRS: &str = "-pairs";
 impl ApplyWorker {
     /// Puts the snapshot of a durable record in place.
     pub(in crate::operation) fn install_snapshot(&mut self, install: SnapshotInstall) {
-        let SnapshotInstall { record, size } = install;
+        let SnapshotInstall { record, source, size } = install;
         let LifecycleChange::Snapshot { region, position, ended, .. } = &record.change else { return };
         let region_id = region.id;
         tracing::info!(region = region_id.0, index = position.index.0, "install snapshot");
@@ -49,6 +50,8 @@ impl ApplyWorker {
         if let Some(applier) = self.regions.get_mut(&region_id) {
             applier.set_waiting(waiting.unwrap_or_default());
             applier.set_measured(size);
+            applier.state.copied_from =
+                self.shared.version.get().has(Feature::SnapshotSources).then_some(source);
             self.effects.dirty.insert(region_id);
         }
         // The keys are the region's now: from here on the directory, and not the reservation, keeps other regions away.

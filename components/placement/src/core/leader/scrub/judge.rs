@@ -24,9 +24,7 @@ pub(super) fn judge(region: &Region, digests: &[Digest], before: Verified) -> Ju
     let mut groups: Vec<_> = groups.into_values().collect();
     groups.sort_by_key(|group| std::cmp::Reverse(group.len()));
     let is_voter = |id| region.find_peer(id).is_some_and(|peer| peer.role == PeerRole::Voter);
-    let is_witness = |it: &&&Digest| {
-        is_voter(it.peer_id) && (Digest::ALWAYS..=before.at.max(Digest::ALWAYS)).contains(&it.own_since)
-    };
+    let is_witness = |it: &&&Digest| is_voter(it.peer_id) && is_independent(it, before);
     let voter_count = region.peers.iter().filter(|peer| is_voter(peer.id)).count();
     let are_witnesses = |group: &[&Digest]| group.iter().filter(is_witness).count() * 2 > voter_count;
     let is_own = |it: &Digest| before.disputed_at == WallTime(0) || it.own_since <= before.disputed_at;
@@ -48,4 +46,9 @@ pub(super) fn judge(region: &Region, digests: &[Digest], before: Verified) -> Ju
             Judgement::Split(groups.iter().map(|group| group.iter().map(|it| it.peer_id).collect()).collect())
         }
     }
+}
+
+/// Returns whether a peer has taken no snapshot since all copies were last equal.
+pub(super) fn is_independent(digest: &Digest, before: Verified) -> bool {
+    (Digest::ALWAYS..=before.at.max(Digest::ALWAYS)).contains(&digest.own_since)
 }

@@ -5,7 +5,7 @@ use types::{Digest, Feature, PeerId, Region, RegionId, StoreId, WallTime};
 
 use super::{
     Run, Serving, Transaction,
-    judge::{Judgement, judge},
+    judge::{Judgement, is_independent, judge},
 };
 use crate::core::{
     request::Verdict,
@@ -139,6 +139,10 @@ impl Serving {
                 )
             }
         };
+        let text = match verdict == Verdict::Disputed {
+            true => text + &describe_sources(region, digests, self.verified_of(region.id)),
+            false => text,
+        };
         tracing::warn!(region = id, "region {id} is damaged: {text}");
         (verdict, text)
     }
@@ -168,4 +172,22 @@ impl Serving {
             (answer.verdict, answer.text) = (verdict, text);
         }
     }
+}
+
+/// Returns the sentence that tells an operator which replicas only repeat another one, if any do.
+fn describe_sources(region: &Region, digests: &[Digest], before: Verified) -> String {
+    let describe = |digest: &Digest| {
+        let source =
+            digest.copied_from.map_or_else(|| "another replica".to_owned(), |id| format!("store {id}"));
+        Some(format!("store {} was copied from {source}", region.find_peer(digest.peer_id)?.store_id))
+    };
+    let copied: Vec<_> =
+        digests.iter().filter(|it| !is_independent(it, before)).filter_map(describe).collect();
+    if copied.is_empty() {
+        return String::new();
+    }
+    format!(
+        ". Since the replicas were last known to be equal, {}. A copy that agrees with its source proves nothing",
+        copied.join(", and ")
+    )
 }

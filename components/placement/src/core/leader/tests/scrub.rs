@@ -81,8 +81,16 @@ impl Cluster {
                         *since = if *since == WallTime(0) { command.began } else { *since };
                         let (hash, began) =
                             (self.disks.hashes.get(&peer_id).copied().unwrap_or(0), command.began);
-                        let digest =
-                            Digest { region_id, peer_id, began, index: Index(9), hash, own_since: *since };
+                        let copied_from = (*since != Digest::ALWAYS).then(|| self.leaders[&region_id]);
+                        let digest = Digest {
+                            region_id,
+                            peer_id,
+                            began,
+                            index: Index(9),
+                            hash,
+                            own_since: *since,
+                            copied_from,
+                        };
                         if !self.disks.mute.contains(&store_id) {
                             self.disks.digests.push((store_id, digest));
                         }
