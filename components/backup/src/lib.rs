@@ -26,7 +26,11 @@ mod verify;
 
 pub use self::{
     create::{CreateOptions, Created},
-    cut::{Guarantee, check_whole, reader::Reader},
+    cut::{
+        Guarantee, check_whole,
+        differences::{Difference, Differences},
+        reader::Reader,
+    },
     error::{Error, Result},
     ports::{Objects, Stores, Target},
     progress::Progress,

@@ -76,3 +76,9 @@ pub(crate) const COUNT_TIME_MAX: Duration = Duration::from_secs(60);
 
 /// The attempts at reading all manifests while no other command changes their list.
 pub(crate) const SWEEP_ATTEMPTS_MAX: u32 = 10;
+
+/// The differing keys that a comparison of replicas lists. It keeps their values in memory, and only counts further keys.
+pub(crate) const DIFFERENCES_LISTED_MAX: usize = 10;
+
+/// The cuts with held writes that such a comparison takes to find all replicas at one index.
+pub(crate) const DIFFERENCE_CUTS_MAX: u32 = 3;

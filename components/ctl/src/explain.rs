@@ -54,7 +54,7 @@ const ENTRIES: &[Entry] = &[
     },
     Entry {
         word: "damaged",
-        meaning: "A copy of a region is damaged, or differs from the others. Placement replaces it without a command if another copy is known to be whole. Among copies that differ, that takes a majority.",
+        meaning: "A copy of a region is damaged, or differs from the others. Placement replaces it without a command if another copy is known to be whole. Among copies that differ, that takes a majority of replicas that were not copied from one another.",
         remedy: "Check the device: sheaf events. If it lasts, start the stores that are down or add a store, keep all data directories, and ask for the reason: sheaf region verify ID",
     },
     Entry {

@@ -17,7 +17,7 @@ use crate::bench::{Bench, check_verified};
 const REGION: u64 = 2;
 
 /// Returns a cluster whose first store leads, with a hundred values in the files of each store.
-async fn filled(options: Options, value_bytes: usize) -> Result<(Cluster, Client)> {
+pub(super) async fn filled(options: Options, value_bytes: usize) -> Result<(Cluster, Client)> {
     let cluster = Cluster::start(options).await?;
     cluster.settle(3).await?;
     let client = cluster.client().await?;
@@ -29,7 +29,11 @@ async fn filled(options: Options, value_bytes: usize) -> Result<(Cluster, Client
     Ok((cluster, client))
 }
 
-async fn check_values(client: &Client, numbers: std::ops::Range<u64>, value_bytes: usize) -> Result<()> {
+pub(super) async fn check_values(
+    client: &Client,
+    numbers: std::ops::Range<u64>,
+    value_bytes: usize,
+) -> Result<()> {
     eventually("the values", TIMEOUT, async || {
         let pairs = client.batch_get(numbers.clone().map(key)).await?;
         assert!(

@@ -1,6 +1,7 @@
 //! Disks that lose files, damage them, slow down, fill up, or get their space back.
 
 mod damage;
+mod disputes;
 mod files;
 mod full;
 mod last_copy;

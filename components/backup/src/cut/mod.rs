@@ -25,6 +25,7 @@
 //!
 //! A cut is [whole](Cut::take_whole) if no restore of its keys was open before it, and placement's record is the same after it.
 
+pub(crate) mod differences;
 pub(crate) mod flaws;
 mod judge;
 pub(crate) mod reader;

@@ -72,7 +72,7 @@ pub(super) fn keys_text(range: &KeyRange, key_mode: KeyMode) -> String {
 }
 
 /// Returns a stored key as the operator types it for a restore.
-pub(super) fn key_text(key: &[u8], key_mode: KeyMode) -> String {
+pub(crate) fn key_text(key: &[u8], key_mode: KeyMode) -> String {
     KeyFormat::Text
         .show(memcomparable::decode_key(key).filter(|_| key_mode != KeyMode::Raw).as_deref().unwrap_or(key))
 }

@@ -9,7 +9,7 @@ use proto::{
     vocabulary::Region,
 };
 
-use super::{Lead, Merge, Move, Peer, pins::losses};
+use super::{Lead, Merge, Move, Peer, pins::losses, verify::removal_warning};
 use crate::{
     Code, Context, Failure, Result,
     change::Changing,
@@ -116,6 +116,9 @@ pub(super) async fn change_peer(args: &Peer, is_added: bool) -> Result<Code> {
             Change::StartOperation(operation(region_id, kind, &[store_id], args.pinning.wire())),
         )
         .await?;
+    if view.is_disputed && !is_added {
+        print_error(&Box::pin(removal_warning(&context, region_id)).await);
+    }
     let held = args.pinning.remark(&context).await?;
     let left_count = voters(&view).iter().filter(|id| **id != store_id).count();
     let remark = match is_added || left_count >= copies_wanted(&context.status().await?) as usize {

@@ -1,6 +1,7 @@
 //! `sheaf region`: the key ranges of a cluster, each with copies on several stores.
 
 mod change;
+mod differences;
 pub(crate) mod heat;
 pub(crate) mod map;
 pub(crate) mod pins;
