@@ -1,4 +1,4 @@
-# The commands of this project. Each first installs or names the programs that it needs; scripts/setup.sh has the lists.
+# The commands of this project. Most first install or name the programs that they need; scripts/setup.sh has the lists.
 #
 # Every step of the tests names the same packages and features, so that Cargo compiles them once (decision 0028).
 

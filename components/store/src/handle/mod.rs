@@ -1,4 +1,4 @@
-//! The store as the rest of the process sees it: a call enqueues, runs at most one short round, and returns.
+//! The store as the rest of the process sees it: most calls enqueue, run at most one short round, and return.
 
 mod cut;
 mod disk;

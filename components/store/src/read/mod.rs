@@ -310,7 +310,7 @@ impl ReadWorker {
 }
 
 impl Route {
-    /// Returns whether the answer rests on the lease, for which the region has to stay awake.
+    /// Returns whether the answer rests on the lease. Below cluster version 3 the region has to stay awake for that.
     fn needs_lease(&self) -> bool {
         matches!(self, Route::Now(ReadProof::Lease(_)) | Route::Behind(_, ReadProof::Lease(_)))
     }
