@@ -24,7 +24,7 @@ impl Applier {
                 index,
                 hash: 0,
                 own_since,
-                copied_from: self.state.copied_from,
+                copied_from: Some(self.state.copied_from).filter(|id| id.0 != 0),
             },
             is_urgent,
             snapshot: shared.kv.bulk_snapshot(),

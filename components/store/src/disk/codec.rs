@@ -36,8 +36,8 @@ pub(crate) struct ApplyState {
     pub(crate) size: SizeEstimate,
     /// See [`types::Digest::own_since`].
     pub(crate) own_since: WallTime,
-    /// See [`types::Digest::copied_from`].
-    pub(crate) copied_from: Option<StoreId>,
+    /// See [`types::Digest::copied_from`]. Zero if there is none.
+    pub(crate) copied_from: StoreId,
 }
 
 impl RegionRow {
@@ -98,7 +98,7 @@ pub(crate) fn encode_apply_state(state: &ApplyState) -> Vec<u8> {
         region_clock_millis: state.region_clock.0,
         configuration: None,
         own_since_millis: state.own_since.0,
-        copied_from_store_id: state.copied_from.map_or(0, |id| id.0),
+        copied_from_store_id: state.copied_from.0,
         size: Some(disk::SizeEstimate {
             measured_bytes: state.size.measured.size_bytes,
             measured_keys: state.size.measured.key_count,
@@ -129,7 +129,7 @@ fn decode_apply_state(row: &[u8]) -> Result<ApplyState, String> {
         },
     });
     let (region_clock, own_since) = (WallTime(row.region_clock_millis), WallTime(row.own_since_millis));
-    let copied_from = (row.copied_from_store_id != 0).then_some(StoreId(row.copied_from_store_id));
+    let copied_from = StoreId(row.copied_from_store_id);
     Ok(ApplyState { position: position.into(), region_clock, size, own_since, copied_from })
 }
 

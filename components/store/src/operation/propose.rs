@@ -90,19 +90,22 @@ impl Peer {
         let Some(first) = entries.first() else { return };
         let known = &mut self.operations.region_entries;
         // The entries replace whatever the log held from there on.
-        known.split_off(&first.index);
-        let of_region = entries.iter().filter(|entry| entry.kind == EntryKind::Region);
-        known.extend(of_region.map(|entry| entry.index));
+        if let Some(known) = known {
+            known.split_off(&first.index);
+        }
+        for entry in entries.iter().filter(|entry| entry.kind == EntryKind::Region) {
+            known.get_or_insert_default().insert(entry.index);
+        }
     }
 
     /// Returns the last entry that changes the region and is committed and not applied.
     pub(crate) fn blocking_region_entry(&mut self) -> Option<Index> {
         let known = &mut self.operations.region_entries;
-        if known.is_empty() {
-            return None;
-        }
-        *known = known.split_off(&self.group.applied_index().next());
-        known.range(..=self.group.commit_index()).next_back().copied()
+        known.take_if(|known| {
+            known.retain(|index| *index > self.group.applied_index());
+            known.is_empty()
+        });
+        known.as_ref()?.range(..=self.group.commit_index()).next_back().copied()
     }
 
     pub(crate) fn propose_digest(

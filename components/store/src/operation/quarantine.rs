@@ -164,7 +164,12 @@ impl Peer {
     /// vote. The wait is bounded, because a diverged log never commits.
     fn delays_quarantine(&mut self, now: Instant) -> bool {
         !self.is_quarantined
-            && self.operations.region_entries.last().is_some_and(|index| *index > self.group.applied_index())
+            && self
+                .operations
+                .region_entries
+                .as_ref()
+                .and_then(|it| it.last())
+                .is_some_and(|index| *index > self.group.applied_index())
             && now
                 < *self.hints.get_or_insert_default().quarantine_due.get_or_insert(now + QUARANTINE_WAIT_MAX)
     }

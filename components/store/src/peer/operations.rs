@@ -25,7 +25,8 @@ pub(crate) struct Operations {
     /// A command that this leader has proposed.
     pub(crate) proposed: Option<Box<ProposedCommand>>,
     /// Entries in the log that change the region itself and are not applied.
-    pub(crate) region_entries: BTreeSet<Index>,
+    #[expect(clippy::box_collection, reason = "nearly every peer has none, and a peer must be small")]
+    pub(crate) region_entries: Option<Box<BTreeSet<Index>>>,
     /// A command that the applier has reached, and at which it has stopped.
     pub(crate) reached: Option<Box<ReachedCommand>>,
     /// The name of the last command that was applied.
@@ -49,7 +50,7 @@ impl Operations {
             received: None,
             installing: None,
             proposed: None,
-            region_entries: BTreeSet::new(),
+            region_entries: None,
             reached: None,
             last_command: last_command.and_then(NonZeroU64::new),
             merge: None,

@@ -50,8 +50,9 @@ impl ApplyWorker {
         if let Some(applier) = self.regions.get_mut(&region_id) {
             applier.set_waiting(waiting.unwrap_or_default());
             applier.set_measured(size);
-            applier.state.copied_from =
-                self.shared.version.get().has(Feature::SnapshotSources).then_some(source);
+            if self.shared.version.get().has(Feature::SnapshotSources) {
+                applier.state.copied_from = source;
+            }
             self.effects.dirty.insert(region_id);
         }
         // The keys are the region's now: from here on the directory, and not the reservation, keeps other regions away.
