@@ -288,6 +288,10 @@ pub(crate) const CLIENT_WAITS_FOR: Duration = Duration::from_secs(2);
 /// has said so, and the leader stays.
 pub(crate) const STALL_TIMEOUTS: u32 = 5;
 
+/// The same time while a lane moves a backlog. A frame arrives only as a whole, and 1 Mbit/s carries a full one to each of two
+/// followers in this time.
+pub(crate) const STALL_BEHIND_BACKLOG_MAX: Duration = Duration::from_secs(80);
+
 /// Regions in one message about sleepers or releases.
 pub(crate) const SLEEP_ITEMS_MAX: usize = 4_096;
 

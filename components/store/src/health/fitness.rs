@@ -14,6 +14,8 @@ use crate::limits::{NOT_PREFERRED_PRIORITY, PREFERRED_PRIORITY, UNFIT_PRIORITY};
 pub(crate) enum Ability {
     /// Its reads or writes fail, or are about to.
     Failing,
+    /// It serves reads, and the deletions that free its disk.
+    Full,
     /// It serves no transactions.
     RawOnly,
     /// It serves, but another store should.
@@ -22,16 +24,18 @@ pub(crate) enum Ability {
 }
 
 impl Ability {
-    pub(crate) fn of(unfitness: Unfitness) -> Ability {
+    pub(crate) fn of(unfitness: Unfitness, is_out_of_space: bool) -> Ability {
         // Stuck links and corrupt data concern single regions, whose leaders step down by themselves.
         let fails = |fault| match fault {
-            Fault::Leaving | Fault::Full | Fault::Stuck | Fault::ReadsStuck => true,
-            Fault::Damaged | Fault::CutOff => false,
+            Fault::Leaving | Fault::Stuck | Fault::ReadsStuck => true,
+            Fault::Full | Fault::Damaged | Fault::CutOff => false,
         };
         if unfitness.is_fit() {
             Ability::Fit
-        } else if Fault::all(unfitness).any(fails) {
+        } else if is_out_of_space || Fault::all(unfitness).any(fails) {
             Ability::Failing
+        } else if unfitness.has(Reason::DiskFull) {
+            Ability::Full
         } else if unfitness.has(Reason::NoTimestamps) {
             Ability::RawOnly
         } else {

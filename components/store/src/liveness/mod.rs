@@ -25,7 +25,7 @@ use types::{Feature, Instant, StoreId};
 use self::{clock::WallClock, fitness::Fitness, pair::OtherStore, pulse::Pulse};
 use crate::{
     config::Config,
-    disk::{space::Space, version::ActiveVersion},
+    disk::version::ActiveVersion,
     health::{
         damage::Damage,
         lease_clock::LeaseClock,
@@ -200,8 +200,7 @@ impl Liveness {
         let mut outbox = Outbox::default();
         let (is_wedged, is_at_rest) = (self.is_wedged(now), self.is_at_rest());
         let has_probes = self.parts.version.get().has(Feature::Probes);
-        let refuses_entries =
-            self.fitness.space == Space::Out && self.parts.version.get().has(Feature::EntryRefusals);
+        let refuses_entries = self.fitness.space.is_refusal_reported(self.parts.version.get());
         let (witnesses, support_request) =
             (self.parts.witnesses.if_active(self.parts.version.get()), self.request_support(now));
         if let Some(local_rows) = witnesses.map(|it| it.take_unsaved(now)).filter(|rows| !rows.is_empty()) {

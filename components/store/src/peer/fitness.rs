@@ -21,7 +21,8 @@ impl Peer {
         &mut self,
         now: Instant,
         health_of: impl Fn(StoreId) -> OtherHealth,
-        own: Unfitness,
+        own: Ability,
+        is_stopping: bool,
     ) -> bool {
         if !self.is_leader() || self.group.is_transferring() {
             return false;
@@ -32,13 +33,12 @@ impl Peer {
         let is_asleep = self.group.is_asleep();
         let rank = |peer: &PeerStatus| {
             let health = health_of(self.find_store(peer.id)?);
-            let ability = Ability::of(health.unfitness);
+            let ability = Ability::of(health.unfitness, health.link.refuses_entries);
             let follows = peer.replication == Replication::Replicate && now < peer.heard_at + SILENT_AFTER;
             let is_ready = is_asleep || follows;
             let can_lead = !health.is_cut_off()
                 && !self.is_in_quarantine(peer.id)
-                && (own.has(Reason::Stopping)
-                    || ((ability > Ability::of(own) || self.is_quarantined) && is_ready));
+                && (is_stopping || ((ability > own || self.is_quarantined) && is_ready));
             can_lead.then_some((ability, is_ready, peer.match_index, peer.heard_at, peer.id))
         };
         let status = self.group.status();

@@ -3,7 +3,7 @@
 use types::Instant;
 
 use crate::{
-    health::fitness::{LeaderPreference, Reason, Unfitness},
+    health::fitness::{Ability, LeaderPreference, Reason, Unfitness},
     limits::{DRAIN_INTERVAL, HAND_OVER_INTERVAL},
     round::RaftWorker,
 };
@@ -34,8 +34,9 @@ impl RaftWorker {
     pub(super) fn hand_over(&mut self, now: Instant) {
         let is_stopping = self.unfitness.has(Reason::Stopping);
         self.next_hand_over = Some(now + if is_stopping { DRAIN_INTERVAL } else { HAND_OVER_INTERVAL });
-        let (others, own) = (std::mem::take(&mut self.others), self.unfitness);
-        self.for_each_peer(|peer| peer.hand_over(now, |store| others.health_of(store), own));
+        let own = Ability::of(self.unfitness, self.space.is_refusal_reported(self.shared.version.get()));
+        let others = std::mem::take(&mut self.others);
+        self.for_each_peer(|peer| peer.hand_over(now, |store| others.health_of(store), own, is_stopping));
         self.others = others;
     }
 }

@@ -5,7 +5,7 @@
 //! entries from here, and the other voters may be able to serve without it. With the default timeouts that takes at most 5 s.
 //!
 //! A store is receiving entries unless its link is stuck, or it has acknowledged no new entry of any region for
-//! [`STALL_TIMEOUTS`] election timeouts. The time in which a narrow link moves a backlog does not count.
+//! [`STALL_TIMEOUTS`] election timeouts. A narrow link that moves a backlog gets [`STALL_BEHIND_BACKLOG_MAX`].
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -13,7 +13,7 @@ use raft::{MessageBody, PeerStatus, Replication, quorum};
 use types::{Instant, PeerId, Reason, RegionId, StoreId};
 
 use crate::{
-    limits::STALL_TIMEOUTS,
+    limits::{STALL_BEHIND_BACKLOG_MAX, STALL_TIMEOUTS},
     mail::{LivenessMail, SnapshotMail},
     message::RaftEnvelope,
     peer::{Peer, other_stores::OtherStores},
@@ -55,7 +55,9 @@ impl RaftWorker {
             let is_receiving = |store| {
                 let health = self.others.health_of(store);
                 let silence = now.since(acknowledged_at.get(&store).copied().unwrap_or_default());
-                !health.link.is_stuck && (health.link.has_backlog || silence.min(*stalled_for) < timeout)
+                let limit =
+                    if health.link.has_backlog { timeout.max(STALL_BEHIND_BACKLOG_MAX) } else { timeout };
+                !health.link.is_stuck && silence.min(*stalled_for) < limit
             };
             let may_commit = quorum::joint(peer.group.configuration(), |id| {
                 id == peer.me.id || peer.find_store(id).is_some_and(is_receiving)

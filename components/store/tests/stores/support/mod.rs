@@ -116,7 +116,7 @@ fn among_five(voter_count: usize) -> Cluster {
     let mut cluster = Cluster::with_stores(5);
     cluster.stores().into_iter().for_each(|id| cluster.store(id).raise_version(ClusterVersion::LATEST));
     cluster.advance(millis(500));
-    let ids = [status(&cluster, FIRST).peer.id.0, 51, 52, 53, 54];
+    let ids = [status(&cluster, FIRST).peer.id.0, 2_001, 2_002, 2_003, 2_004];
     cluster.set_peers(FIRST, 1, &Vec::from_iter(ids.into_iter().zip(cluster.stores()).take(voter_count)));
     cluster.pass(millis(6_000));
     cluster

@@ -61,6 +61,20 @@ fn a_full_store_gets_no_message_until_it_has_space() {
 }
 
 #[test]
+fn regions_whose_only_follower_is_full_send_nothing_until_it_has_space() {
+    let (mut cluster, regions) = with_regions();
+    cluster.kill(SECOND);
+    cluster.set_free_bytes(THIRD, 0);
+    cluster.pass(millis(1_000));
+    let writes = Vec::from_iter(
+        regions[..100].iter().map(|id| cluster.start_submit_to(*id, &format!("k{:06}", id.0), "1")),
+    );
+    assert_eq!(idle_cost(&mut cluster), 0);
+    cluster.set_free_bytes(THIRD, u64::MAX);
+    writes.into_iter().for_each(|write| assert_eq!(cluster.finish(write), Ok(Outcome::Done)));
+}
+
+#[test]
 fn below_version_4_the_pauses_between_entries_to_a_full_store_grow() {
     let mut cluster = three_voters(ClusterVersion(3));
     cluster.set_free_bytes(THIRD, 0);
@@ -157,7 +171,8 @@ fn followers_behind_a_broken_link_hardly_campaign_and_elect_at_once_when_their_l
         matches!(it, StoreMessage::Membership(_))
             || matches!(body_of(it), Some(MessageBody::VoteRequest { .. }))
     });
-    assert!((1..=220).contains(&count), "{count}");
+    // Ten campaigns a second, each with one pre-vote and two questions about its membership.
+    assert!((1..=330).contains(&count), "{count}");
     cluster.is_forgetful = true;
     cluster.kill(FIRST);
     cluster.lose_nothing();

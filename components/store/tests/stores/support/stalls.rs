@@ -81,6 +81,21 @@ fn a_store_whose_disk_fails_hands_over_to_a_drained_one() {
 }
 
 #[test]
+fn a_store_without_any_space_hands_over_to_a_full_one_that_can_still_delete() {
+    let mut cluster = fortified();
+    [SECOND, THIRD].into_iter().for_each(|store| cluster.set_free_bytes(store, 200 << 20));
+    cluster.pass(millis(1_000));
+    cluster.set_free_bytes(FIRST, 0);
+    watch(&mut cluster, STEPS_DOWN_WITHIN_MS);
+    let leader = cluster.leader(RegionId::FIRST).expect("a store leads");
+    let context = store::RequestContext { region_id: RegionId::FIRST, ..Default::default() };
+    assert_eq!(
+        cluster.submit(leader, context, types::Command::Delete { key: "a".into() }),
+        Ok(Outcome::Done)
+    );
+}
+
+#[test]
 fn the_only_voter_that_reaches_a_quorum_is_elected_although_its_id_is_low() {
     let mut cluster = among_five(5);
     let spokes = cluster.stores().split_off(2);
