@@ -15,7 +15,10 @@ use types::{KeyMode, KeyRange, Pacer, StoredPair, WallTime};
 
 use crate::{
     BackupId, Error, Guarantee, Manifest, Objects, Origin, Progress, Repository, Result, Stores,
-    cut::{Cut, Piece, check_whole, flaws::Flaws},
+    cut::{
+        Cut, Piece, check_whole,
+        flaws::{Flaws, UNCHECKED, disputed_region},
+    },
     error::unless_damaged,
     limits::{CONCURRENCY, CUTS_LOST_MAX, RENEW_INTERVAL},
     repository::{
@@ -103,7 +106,12 @@ impl<O: Objects> Repository<O> {
         };
         // A difference that was found during the upload may be older than the cut.
         let flaws = Flaws::fetch(stores, &KeyRange::ALL).await?;
-        ranges.iter_mut().for_each(|range| flaws.mark(&range.keys, &mut range.state));
+        for range in &mut ranges {
+            flaws.mark(&range.keys, &mut range.state);
+            if stores.lacks_placement() && disputed_region(&range.state).is_none() {
+                range.state.push_str(UNCHECKED);
+            }
+        }
         let (&Cut { taken_at_millis, held_millis, ts, .. }, guarantee) = (&cut, options.guarantee);
         let (origin, timestamp) = (options.origin.clone(), (ts > 0).then(|| ts.to_string()));
         let manifest = Manifest { id, origin, guarantee, taken_at_millis, held_millis, timestamp, ranges };

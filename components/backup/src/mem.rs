@@ -37,6 +37,7 @@ pub struct MemCluster {
     pub now: Cell<Instant>,
     pub restores: RefCell<Restores>,
     pub flawed_regions: RefCell<Vec<RegionRoute>>,
+    pub lacks_placement: Cell<bool>,
     /// The least owner that may write.
     pub fence: Cell<u64>,
     applied: Cell<Index>,
@@ -109,6 +110,10 @@ impl Stores for MemCluster {
     fn flawed_regions(&self, range: &KeyRange) -> impl Future<Output = Result<Vec<RegionRoute>>> {
         let routes = self.flawed_regions.borrow();
         ready(Ok(routes.iter().filter(|route| route.region.range.overlaps(range)).cloned().collect()))
+    }
+
+    fn lacks_placement(&self) -> bool {
+        self.lacks_placement.get()
     }
 
     fn settle(&self, _: &KeyRange) -> impl Future<Output = Result<Option<(KeyRange, Timestamp)>>> {

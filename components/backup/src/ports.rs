@@ -35,6 +35,11 @@ pub trait Stores {
     /// Returns the regions of a range that are disputed or have a corrupt replica, as far as placement knows.
     fn flawed_regions(&self, range: &KeyRange) -> impl Future<Output = Result<Vec<RegionRoute>>>;
 
+    /// Returns whether the last answer of [`Stores::flawed_regions`] had to do without placement, and so may lack a dispute.
+    fn lacks_placement(&self) -> bool {
+        false
+    }
+
     /// Returns the keys of transactions in a range, if there can be some, with a new timestamp. No transaction that commits up to
     /// that timestamp has a lock there any more.
     fn settle(&self, range: &KeyRange) -> impl Future<Output = Result<Option<(KeyRange, Timestamp)>>>;

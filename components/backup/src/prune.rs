@@ -26,7 +26,7 @@ use crate::{
 /// The backups to keep: those that one of the rules names, and always the newest sound one. Without a rule, all with a manifest.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Retention {
-    /// Damaged and disputed backups do not count.
+    /// Damaged, disputed and unchecked backups do not count.
     pub last_count: Option<usize>,
     /// The age before the newest sound backup. So neither a wrong clock nor a schedule that has stopped empties the repository.
     pub within: Option<Duration>,

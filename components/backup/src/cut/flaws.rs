@@ -10,6 +10,9 @@ use crate::{Result, Stores};
 /// region, so no later backup of any version takes its chunks for correct ones.
 const DISPUTED: &str = "/disputed";
 
+/// The same for a piece of which nobody could say whether it is disputed.
+pub(crate) const UNCHECKED: &str = "/unchecked";
+
 /// The regions that are disputed or have a corrupt replica.
 #[derive(Default)]
 pub(crate) struct Flaws(Vec<RegionRoute>);

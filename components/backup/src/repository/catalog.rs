@@ -3,7 +3,9 @@
 use serde::Serialize;
 use types::KeyRange;
 
-use crate::{BackupId, Guarantee, Objects, Repository, Result, Totals, error::unless_damaged};
+use crate::{
+    BackupId, Guarantee, Objects, Repository, Result, Totals, cut::flaws::UNCHECKED, error::unless_damaged,
+};
 
 /// One backup of a repository.
 #[derive(Clone, Debug)]
@@ -25,6 +27,8 @@ pub enum State {
     Damaged,
     /// It is complete, but has a region whose replicas differed. It can be restored, and replaces no other backup.
     Disputed,
+    /// It is complete, but placement could not be asked for disputes. It replaces no other backup either.
+    Unchecked,
 }
 
 /// The facts of a manifest, without its chunks.
@@ -53,8 +57,11 @@ impl<O: Objects> Repository<O> {
             if listing.complete.contains(&id) {
                 let manifest = unless_damaged(self.manifest(id).await)?;
                 entry.state = match manifest.as_ref().filter(|it| it.check_sizes(&sizes).is_ok()) {
-                    Some(it) if it.disputed_regions(&KeyRange::ALL).is_empty() => State::Complete,
-                    Some(_) => State::Disputed,
+                    Some(it) if !it.disputed_regions(&KeyRange::ALL).is_empty() => State::Disputed,
+                    Some(it) if it.ranges.iter().any(|range| range.state.ends_with(UNCHECKED)) => {
+                        State::Unchecked
+                    }
+                    Some(_) => State::Complete,
                     None => State::Damaged,
                 };
                 entry.summary = manifest.map(|manifest| Summary {
@@ -80,6 +87,7 @@ impl From<State> for &'static str {
             State::Complete => "complete",
             State::Damaged => "damaged",
             State::Disputed => "disputed",
+            State::Unchecked => "unchecked",
         }
     }
 }

@@ -68,3 +68,14 @@ fn a_dispute_that_begins_or_ends_after_the_cut_is_named() -> Result<()> {
     }
     Ok(())
 }
+
+#[test]
+fn a_backup_without_placement_replaces_no_other() -> Result<()> {
+    let (objects, cluster) = (MemObjects::default(), filled());
+    block_on(create(objects.clone(), &cluster))?;
+    cluster.lacks_placement.set(true);
+    block_on(create(objects.clone(), &cluster))?;
+    block_on(prune(objects.clone(), KEEP_ONE))?;
+    assert_eq!(states(&objects)?, [State::Complete, State::Unchecked]);
+    Ok(())
+}

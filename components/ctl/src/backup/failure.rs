@@ -46,7 +46,7 @@ pub(super) fn of(error: Error, key_mode: KeyMode) -> Failure {
         Error::NoBackup(_) => hinted(Code::NotFound, "look at `sheaf backup list`"),
         Error::NoSoundBackup => Failure::new(
             Code::Failed,
-            "nothing was removed: every backup is damaged or disputed",
+            "nothing was removed: every backup is damaged, disputed or unchecked",
         )
         .hint(
             "`sheaf backup verify` names the damage, and `sheaf backup create --full` makes a sound backup",

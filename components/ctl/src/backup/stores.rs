@@ -60,7 +60,7 @@ pub(crate) struct Cluster {
     /// The loader of a restore's owner. A command is one owner at most.
     writer: OnceCell<Loader>,
     began: Instant,
-    /// True once placement has not answered the question for flawed regions. The command warns only once.
+    /// True if placement has not answered the last question for flawed regions.
     lacks_placement: Cell<bool>,
 }
 
@@ -214,16 +214,19 @@ impl Stores for Cluster {
         let key_mode = self.settings.key_mode;
         let [start_key, end_key] =
             [&range.start_key, &range.end_key].map(|key| key_mode.named_bound(key.clone()));
-        let filter = ListRegionsRequest {
-            has_only_own: self.status.has_only_own_regions,
-            ..ListRegionsRequest::default()
-        };
+        // Placement may have returned since the command began.
+        let newer = if self.status.is_from_memory { Box::pin(self.any().status()).await.ok() } else { None };
+        let status = newer.as_ref().unwrap_or(&self.status);
+        let filter =
+            ListRegionsRequest { has_only_own: status.has_only_own_regions, ..ListRegionsRequest::default() };
         let listed =
             match Box::pin(self.any().filtered_regions(KeyRange { start_key, end_key }, filter)).await {
                 Err(failure) if failure.may_pass() => None,
                 listed => Some(listed.map_err(Error::port)?),
             };
-        if (listed.is_none() || self.status.is_from_memory) && !self.lacks_placement.replace(true) {
+        let is_lacking = listed.is_none() || status.is_from_memory;
+        let has_warned = self.lacks_placement.replace(is_lacking);
+        if is_lacking && !has_warned {
             print_error(
                 "WARNING: placement does not answer, so a region whose replicas differ may go unnoticed.",
             );
@@ -235,6 +238,10 @@ impl Stores for Cluster {
         };
         let views = listed.into_iter().flatten().map(|it| it.view);
         views.filter(|view| view.is_disputed || !view.damaged_peers.is_empty()).map(stored).collect()
+    }
+
+    fn lacks_placement(&self) -> bool {
+        self.lacks_placement.get()
     }
 
     async fn settle(&self, range: &KeyRange) -> backup::Result<Option<(KeyRange, Timestamp)>> {
