@@ -3,7 +3,7 @@
 use anyhow::{Context, Result, bail, ensure};
 use client::core::txn::Cluster as _;
 use proto::{
-    kvrpcpb::{Action, BatchRollbackRequest, CheckTxnStatusRequest},
+    kvrpcpb::{Action, BatchRollbackRequest, CheckTxnStatusRequest, ResolveLockRequest},
     tikvpb::{
         BatchCommandsRequest,
         batch_commands_request::{Request, request::Cmd},
@@ -101,7 +101,31 @@ async fn a_primary_without_a_lock_cannot_commit_once_a_caller_may_take_it_for_ro
         let Reply::CheckTxnStatus(answer) = reply else { bail!("{reply:?}") };
         assert_eq!(answer.action(), Action::LockNotExistDoNothing, "{agent}: {answer:?}");
         let outcome = step(&client, TxnCommand::Prewrite(prewrite(start_ts, &primary, &primary))).await?;
-        assert_eq!(matches!(outcome, TxnOutcome::Refused(_)), agent != GO, "{agent}: {outcome:?}");
+        assert_eq!(
+            matches!(outcome, TxnOutcome::Refused(_)),
+            (agent, is_batched) != (GO, true),
+            "{agent}: {outcome:?}"
+        );
     }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn named_locks_are_resolved_by_their_primary_and_not_by_the_word_of_the_caller() -> Result<()> {
+    let cluster = start(1).await?;
+    let client = cluster.client().await?;
+    let start_ts = client.timestamp().await?;
+    for key in ["a", "z", "z0"] {
+        step(&client, TxnCommand::Prewrite(Prewrite { ttl_ms: 600_000, ..prewrite(start_ts, key, "a") }))
+            .await?;
+    }
+    let commit_ts = client.timestamp().await?;
+    step(&client, TxnCommand::Commit(Commit { keys: vec![encode_key(b"a")], start_ts, commit_ts })).await?;
+    let (context, keys) = (Some(context(&cluster).await?), vec!["a".into(), "z".into()]);
+    let request = ResolveLockRequest { context, keys, start_version: start_ts.0, ..Default::default() };
+    let answer = connect(&cluster, "unknown/1.0").await?.kv_resolve_lock(request).await?;
+    assert_eq!(answer.into_inner(), Default::default());
+    assert_eq!(cluster.json("lock list --older-than 0s", 0).await?["lock_count"], 1);
+    assert_eq!(get_at(&client, "z", commit_ts).await?.as_deref(), Some("dead"));
     Ok(())
 }

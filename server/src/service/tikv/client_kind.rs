@@ -9,7 +9,8 @@ use tonic::metadata::MetadataMap;
 pub(crate) enum ClientKind {
     /// Any other client.
     Stock,
-    /// client-go. It reads the status of a transaction correctly, and expects TiKV's exact answers to that question.
+    /// A stream of client-go, which reads the status of a transaction correctly, and expects TiKV's exact answers. Single calls
+    /// with its user agent do not count: they may come from any program or proxy in Go.
     Go,
     /// PyPI's `tikv-client` 0.0.4, which is built on an early client-rust. It is guarded like any other, and its scans
     /// take a region error for an answer without pairs (decision 0012).
@@ -27,8 +28,6 @@ impl ClientKind {
         // The crate `client` of format 3 sends only the second header.
         if metadata.contains_key(proto::OWN_CLIENT) || metadata.contains_key(proto::WANTS_PROGRESS) {
             ClientKind::Sheaf
-        } else if agent(metadata).contains("grpc-go/") {
-            ClientKind::Go
         } else if plain_tonic_version(metadata).is_some_and(|version| version.starts_with("0.10.")) {
             ClientKind::EarlyRust
         } else {
@@ -39,8 +38,15 @@ impl ClientKind {
     /// Returns the kind of client that opens `BatchCommands`.
     pub(crate) fn of_stream(metadata: &MetadataMap) -> ClientKind {
         let kind = ClientKind::of(metadata);
-        let is_plain = kind == ClientKind::Stock && plain_tonic_version(metadata).is_some();
-        if is_plain { ClientKind::MaybeSheaf } else { kind }
+        if kind != ClientKind::Stock {
+            kind
+        } else if agent(metadata).contains("grpc-go/") {
+            ClientKind::Go
+        } else if plain_tonic_version(metadata).is_some() {
+            ClientKind::MaybeSheaf
+        } else {
+            ClientKind::Stock
+        }
     }
 
     /// Returns whether the client asks for fewer pairs after a region error with a message alone.

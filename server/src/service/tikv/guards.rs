@@ -2,7 +2,7 @@
 //! came alone or in a stream.
 //!
 //! - The rollback of keys, and a question for a status that may end a lock, get the [`guard`] of the client's core.
-//! - Stock clients order the rollback in a whole region by the status of one lock's primary. A pessimistic lock may name a
+//! - Stock clients resolve locks, also those of a whole region, by the status of one lock's primary. A pessimistic lock may name a
 //!   primary that its transaction has replaced, so the store lets each lock's own primary decide.
 //!
 //! The store takes these steps with Sheaf's client, whose requests are not guarded again.
@@ -15,7 +15,8 @@ use client::{
 };
 use store::{Account, Error, Proposal, Responder, Store};
 use types::{
-    Command, Outcome,
+    Command, KeyRange, Outcome,
+    memcomparable::next_key,
     txn::{CheckStatus, Resolve, Status, Targets, TxnCommand, TxnOutcome},
 };
 
@@ -57,25 +58,33 @@ pub(super) fn pass(
 }
 
 fn is_guarded(client: ClientKind, command: &TxnCommand) -> bool {
-    let rolls_back_region = matches!(
+    // `KvDeleteRange` with `notify_only` is such a rollback.
+    if matches!(command, TxnCommand::Rollback(rollback) if rollback.keys.is_empty()) {
+        return false;
+    }
+    let rolls_back_locks = matches!(
         command,
-        TxnCommand::Resolve(Resolve { targets: Targets::Ranges(_), fates })
+        TxnCommand::Resolve(Resolve { fates, .. })
             if fates.iter().any(|status| status.commit_ts.is_zero())
     );
     match client {
         ClientKind::Sheaf => false,
         ClientKind::Go if matches!(command, TxnCommand::CheckStatus(_)) => false,
         ClientKind::Stock | ClientKind::Go | ClientKind::EarlyRust | ClientKind::MaybeSheaf => {
-            rolls_back_region || needs_guard(command)
+            rolls_back_locks || needs_guard(command)
         }
     }
 }
 
-/// Guards a proposal. It carries out the rollbacks in a whole region, and takes them out of the proposal.
+/// Guards a proposal. It carries out the rollbacks of a `Resolve`, and takes them out of the proposal.
 async fn take_steps(state: &State, store: &Store, proposal: &mut Proposal) -> TxnResult<()> {
     let Command::Txn(command) = &mut proposal.request.command else { return Ok(()) };
-    let TxnCommand::Resolve(Resolve { targets: Targets::Ranges(ranges), fates }) = &mut **command else {
+    let TxnCommand::Resolve(Resolve { targets, fates }) = &mut **command else {
         return guard(state.client.get().await?, command).await;
+    };
+    let ranges: Vec<KeyRange> = match targets {
+        Targets::Ranges(ranges) => ranges.clone(),
+        Targets::Keys(keys) => keys.iter().map(|key| KeyRange::new(key.clone(), next_key(key))).collect(),
     };
     let region = store.region(proposal.context.region_id).and_then(|here| here.region);
     let ranges: Vec<_> =
