@@ -55,6 +55,17 @@ pub enum AnswerBody {
     Broken,
 }
 
+impl AnswerBody {
+    /// Returns the answer to a write with memory of its own, as the wire does. That of a repeated compare-and-swap is a slice of
+    /// its entry, so a client that keeps it would keep the entry in the store's ledger.
+    pub(super) fn written(mut result: store::Result<Outcome>) -> AnswerBody {
+        if let Ok(Outcome::Swapped { previous: Some(value), .. }) = &mut result {
+            *value = value.to_vec().into();
+        }
+        AnswerBody::Written(result)
+    }
+}
+
 /// An answer on its way to its client.
 #[derive(Clone, Debug)]
 pub struct Answered {

@@ -144,7 +144,7 @@ impl Process {
         let id = call.id;
         match call.body {
             CallBody::Write(context, request) => {
-                let responder = self.answers.responder(id, AnswerBody::Written);
+                let responder = self.answers.responder(id, AnswerBody::written);
                 self.store.submit(vec![Proposal { context, request, responder }]);
             }
             CallBody::Read(context, query) => {
