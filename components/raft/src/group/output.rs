@@ -127,8 +127,10 @@ impl RaftGroup {
         let bytes_max = self.options.behaviour.inflight_bytes_max;
         let keep_from = match &self.role {
             RoleState::Leader(leader) if self.log.bytes() <= bytes_max => {
-                let keeping_up =
-                    leader.progress.iter().filter(|progress| progress.state == ProgressState::Replicate);
+                let keeping_up = leader
+                    .progress
+                    .iter()
+                    .filter(|progress| progress.state == ProgressState::Replicate && !progress.is_held);
                 keeping_up.map(|progress| progress.next_index).min().unwrap_or(Index(u64::MAX))
             }
             RoleState::Leader(_)

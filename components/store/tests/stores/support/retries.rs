@@ -54,6 +54,7 @@ fn a_full_store_gets_no_message_until_it_has_space() {
     cluster.pass(millis(1_000));
     put_to_all(&mut cluster, &regions);
     assert_eq!(idle_cost(&mut cluster), 0);
+    assert_eq!(cluster.ledger(FIRST).account_bytes(store::Account::Entries), 0);
     assert_eq!(lagging_count(&cluster, &regions), regions.len());
     cluster.set_free_bytes(THIRD, u64::MAX);
     cluster.advance(millis(1_000));
