@@ -28,6 +28,9 @@ const STATUS_EVENTS: u64 = 50;
 /// less often.
 const REGIONS_EACH: u64 = 16;
 
+/// The factor by which sparse checks are rarer. At their usual rate they take most of the time of a run.
+const SPARSE_FACTOR: u64 = 16;
+
 /// The problem that a check has found.
 #[derive(Debug, thiserror::Error)]
 pub enum Violation {
@@ -133,6 +136,8 @@ pub struct Checks {
     return_count: u64,
     event_count: u64,
     next_status: u64,
+    /// True if both kinds of looks are rarer by [`SPARSE_FACTOR`]. That changes no event of the run.
+    pub(crate) is_sparse: bool,
     /// The number of rounds of each host until its peers are checked again.
     pauses: BTreeMap<HostId, u64>,
 }
@@ -204,10 +209,14 @@ impl Checks {
         if self.event_count >= self.next_status { self.look(world) } else { Ok(()) }
     }
 
+    fn thinning(&self) -> u64 {
+        if self.is_sparse { SPARSE_FACTOR } else { 1 }
+    }
+
     fn look_at(&mut self, world: &World, host: HostId) -> Result<(), Violation> {
         let Some(store) = world.store(host) else { return Ok(()) };
         let peers = store.regions();
-        self.pauses.insert(host, peers.len() as u64 / REGIONS_EACH);
+        self.pauses.insert(host, (1 + peers.len() as u64 / REGIONS_EACH) * self.thinning() - 1);
         for peer in peers {
             if peer.is_quarantined && !world.has_had_damage(host) && !world.has_had_wrong_value {
                 return Err(Violation::Quarantined { region_id: peer.id, peer: peer.peer.id });
@@ -233,7 +242,8 @@ impl Checks {
         let now = status::instant(world.now());
         let status = status::of_cluster(world);
         let peer_count = status.stores.iter().map(|store| store.peers.len() as u64).sum::<u64>();
-        self.next_status = self.event_count + STATUS_EVENTS * (1 + peer_count / (3 * REGIONS_EACH));
+        self.next_status =
+            self.event_count + STATUS_EVENTS * self.thinning() * (1 + peer_count / (3 * REGIONS_EACH));
         self.catalogue
             .observe(now, &status)
             .map_err(|violation| Violation::Invariant(Box::new(violation), show(world)))

@@ -32,6 +32,9 @@ struct Arguments {
     /// Run N seeds at once, at most 64.
     #[arg(long, value_name = "N", default_value_t = 2)]
     threads: usize,
+    /// Check the invariants less often. A seed has the same events, and ends sooner.
+    #[arg(long)]
+    sparse_checks: bool,
     /// Print every event of a single seed.
     #[arg(long)]
     trace: bool,
@@ -43,7 +46,12 @@ impl Arguments {
     }
 
     fn goal(&self) -> Goal {
-        Goal { time: Duration::from_secs(self.virtual_seconds), requests: self.requests, faults: self.faults }
+        Goal {
+            time: Duration::from_secs(self.virtual_seconds),
+            requests: self.requests,
+            faults: self.faults,
+            has_sparse_checks: self.sparse_checks,
+        }
     }
 }
 

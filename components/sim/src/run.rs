@@ -37,6 +37,10 @@ const READER_COUNT: usize = 3;
 /// The numbers of machines, all entries equally likely. The cost of a run grows with their square.
 const HOST_COUNTS: [usize; 16] = [3, 3, 3, 3, 3, 3, 3, 3, 3, 3, 4, 5, 5, 5, 7, 9];
 
+/// From this size on, a cluster has few regions and memory for large entries. So a store shares regions with only a few others, and
+/// a fault may block all lanes of a region but few of its store.
+const LARGE_HOST_COUNT: usize = 7;
+
 /// The least extent of a run.
 #[derive(Clone, Copy, Debug)]
 pub struct Goal {
@@ -44,6 +48,8 @@ pub struct Goal {
     pub time: Duration,
     pub requests: u64,
     pub faults: u64,
+    /// True if the invariants are checked less often, for a faster search.
+    pub has_sparse_checks: bool,
 }
 
 /// The counts of a run.
@@ -133,7 +139,7 @@ pub struct Report {
 
 impl Default for Goal {
     fn default() -> Goal {
-        Goal { time: Duration::from_secs(20), requests: 1_000, faults: 5 }
+        Goal { time: Duration::from_secs(20), requests: 1_000, faults: 5, has_sparse_checks: false }
     }
 }
 
@@ -142,8 +148,12 @@ pub fn run(seed: u64, goal: Goal, is_trace_kept: bool) -> Report {
     let mut rng = Rng::new(seed, "run");
     let host_count = rng.pick(&HOST_COUNTS);
     let workload = Workload::of_run(&mut rng);
-    let config = draw_config(&mut rng);
-    let region_count = draw_region_count(&mut rng);
+    let mut config = draw_config(&mut rng);
+    let mut region_count = draw_region_count(&mut rng);
+    if host_count >= LARGE_HOST_COUNT {
+        (config.region_split_bytes, config.memory_limit_bytes) = (0, 64 << 20);
+        region_count = region_count.min(host_count);
+    }
     let mut world = World::new(seed, host_count, config.clone(), Trace::new(is_trace_kept));
     world.note(format_args!(
         "seed {seed}: {host_count} machines, {region_count} regions, {workload:?}, {config:?}"
@@ -158,6 +168,7 @@ pub fn run(seed: u64, goal: Goal, is_trace_kept: bool) -> Report {
     let clients = Clients::new(seed, workload);
     let operator = Operator::new(seed, workload.key_count, region_count);
     let mut scene = Scene::new(world, clients, operator, Plan::of_all(seed, workload.client_count));
+    scene.checks.is_sparse = goal.has_sparse_checks;
     scene.readers = Readers::new(seed, READER_COUNT, workload.key_count);
     if rng.happens(200) {
         scene.operator.begin_upgrade(&mut scene.world, seed);

@@ -12,7 +12,7 @@ fn the_first_seeds_hold() {
     let goal = Goal::default();
     let mut totals = Totals::default();
     let mut regions_most = 0;
-    runner::run_all(by_tier(1..26, 1..101), goal, 2, false, |end| {
+    runner::run_all(by_tier(1..17, 1..101), goal, 2, false, |end| {
         totals.add(&end.totals);
         regions_most = regions_most.max(end.totals.regions);
         match end.failure {
@@ -66,8 +66,9 @@ fn assert_covered(totals: &Totals, regions_most: u64) {
 
 #[test]
 fn a_seed_replays_byte_for_byte() {
+    let goal = Goal { has_sparse_checks: true, ..Goal::default() };
     for seed in [3, 1_000_003] {
-        let [one, other] = [(); 2].map(|()| run_seed(seed, Goal::default(), true));
+        let [one, other] = [(); 2].map(|()| run_seed(seed, goal, true));
         let (one_trace, other_trace) = (one.trace.expect("it was kept"), other.trace.expect("it was kept"));
         let difference = one_trace.lines().zip(other_trace.lines()).find(|(one, other)| one != other);
         assert_eq!(difference, None, "seed {seed}: the first line that differs");

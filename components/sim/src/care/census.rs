@@ -38,7 +38,7 @@ impl Census {
 
     /// Returns the present replicas. A store that is down keeps those that it has in this census.
     pub(super) fn refreshed(&self, world: &World) -> Census {
-        let of_host = |host| Some((host, replicas_on(world, host).or_else(|| self.0.get(&host).cloned())?));
+        let of_host = |host| Some((host, replicas_on(world, host).or_else(|| self.left_on(world, host))?));
         let mut census = Census(world.hosts().filter_map(of_host).collect());
         let mut truncated: BTreeMap<RegionId, Index> = BTreeMap::new();
         for replica in census.replicas() {
@@ -49,6 +49,18 @@ impl Census {
             replica.needs_snapshot = replica.last < truncated[&replica.region.id];
         }
         census
+    }
+
+    /// Returns the replicas of a store that is down. Their logs may have grown between this census and the store's end.
+    fn left_on(&self, world: &World, host: HostId) -> Option<Vec<Replica>> {
+        let mut replicas = self.0.get(&host)?.clone();
+        let (log, _) = world.disk(host).image(&mut |_| 0).open();
+        let logs = BTreeMap::from_iter(log.raft_states_with_ends().unwrap_or_default());
+        for replica in &mut replicas {
+            replica.last =
+                logs.get(&replica.region.id).map_or(replica.last, |log| log.last.index.max(replica.last));
+        }
+        Some(replicas)
     }
 
     pub(crate) fn replicas(&self) -> impl Iterator<Item = &Replica> {

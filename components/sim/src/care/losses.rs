@@ -2,11 +2,10 @@
 //!
 //! Injected damage always spares one voter, so each loss takes a step of the cluster. That step must be a [`Cause`], and the
 //! cluster must have had reason to trust a replica that it kept: the region was in no dispute, and that replica's store had not
-//! reported it.
+//! reported it. The exception is [`Cause::ForgottenDispute`].
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use placement::OperationStatus;
 use types::{KeyRange, PeerId, PeerIdentity, PeerRole, Region, RegionId};
 
 use super::{
@@ -15,7 +14,7 @@ use super::{
 };
 use crate::{
     checks::{self, Violation},
-    world::{Moment, World},
+    world::{HostId, Moment, World},
 };
 
 /// The time after a store's report of damage in which a step that began before it may still end.
@@ -35,6 +34,8 @@ pub enum Cause {
     MoveBesideFault,
     /// It has fallen behind a truncated log, so only the snapshot of a corrupt replica can bring it up to date.
     Lag,
+    /// The same in a dispute, in which peers keep their logs unless they have restarted, lost placement, or run out of space.
+    ForgottenDispute,
 }
 
 #[derive(Default)]
@@ -47,19 +48,17 @@ pub(crate) struct Losses {
     idle_at: BTreeMap<RegionId, Moment>,
     /// The last look at which a store of each region was faulty.
     faulty_at: BTreeMap<RegionId, Moment>,
+    /// The number of starts of each machine, and the last look at which its peers may have forgotten a dispute.
+    forgetful_at: BTreeMap<HostId, (u64, Moment)>,
     looked_at: Moment,
     pub(crate) counts: BTreeMap<Cause, u64>,
 }
 
 impl Losses {
-    /// Takes the running operations, for which placement was asked at the last look.
-    pub(super) fn on_operations(&mut self, operations: &[OperationStatus]) {
+    /// Takes the regions with operations, for which placement was asked at the last look.
+    pub(super) fn on_operations(&mut self, operated: &[RegionId]) {
         for (region, _) in &self.regions {
-            let concerns = |it: &OperationStatus| {
-                it.operation.region_id == region.id
-                    || it.operation.goal.absorbs().is_some_and(|(id, _)| id == region.id)
-            };
-            if !region.configuration().is_joint() && !operations.iter().any(concerns) {
+            if !region.configuration().is_joint() && !operated.contains(&region.id) {
                 self.idle_at.insert(region.id, self.looked_at);
             }
         }
@@ -104,7 +103,16 @@ impl Losses {
                 [(_, correct)] => correct.iter().find_map(|peer| self.cause(world, region, peer)),
                 _ => Some(Cause::Merge),
             };
-            let Some(cause) = cause.filter(|_| !is_known) else {
+            let is_forgetful = |it: &&Replica| {
+                self.forgetful_at
+                    .get(&it.host)
+                    .is_some_and(|(_, at)| world.now().since(*at) <= FAULT_REMEMBERED_FOR)
+            };
+            let is_forgotten =
+                cause == Some(Cause::Lag) && is_disputed(region.id) && corrupt().any(is_forgetful);
+            let Some(cause) =
+                cause.filter(|_| !is_known).or_else(|| is_forgotten.then_some(Cause::ForgottenDispute))
+            else {
                 return Err(Violation::Misstep(format!(
                     "region {} has lost its last correct replica (cause: {cause:?}, damage known: {is_known})\n\
                      before: {before:?}\nafter: {replicas:?}\n{}",
@@ -145,6 +153,14 @@ impl Losses {
             |host| !world.is_healthy(host) || world.hosts().any(|other| !world.are_connected(host, other));
         let faulty = self.census.replicas().filter(|it| it.needs_snapshot || is_faulty(it.host));
         self.faulty_at.extend(faulty.map(|it| (it.region.id, world.now())));
+        let placement = world.leader_of(RegionId::PLACEMENT).map(|(host, _)| host);
+        for host in world.hosts() {
+            let (known, generation) = (self.forgetful_at.entry(host).or_default(), world.generation(host));
+            let is_reminded = placement.is_some_and(|it| world.is_awake(it) && world.are_connected(host, it));
+            if known.0 != generation || !world.is_healthy(host) || !is_reminded {
+                *known = (generation, world.now());
+            }
+        }
     }
 
     /// Checks that a replica is in quarantine only if its keys were corrupt on its store, or it has to absorb such keys.

@@ -50,6 +50,8 @@ pub struct Care {
     disputes: BTreeMap<RegionId, (Epoch, u32)>,
     /// The running operations; `None` before an answer to the last question.
     operations: Option<Vec<OperationStatus>>,
+    /// The regions of the operations in the last answer.
+    operated: Vec<RegionId>,
     calls: Vec<CallId>,
     image_counts: BTreeMap<HostId, u64>,
     look_count: usize,
@@ -101,7 +103,11 @@ impl Care {
         let AnswerBody::Placement(Ok(answer)) = answered.body else { return };
         if let Ok(mut operations) = ListOperations::unwrap(answer.clone()) {
             operations.retain(|status| status.state == OperationState::Running);
-            self.losses.on_operations(&operations);
+            let regions = operations
+                .iter()
+                .flat_map(|it| [Some(it.operation.region_id), it.operation.goal.absorbs().map(|(id, _)| id)]);
+            self.operated = regions.flatten().collect();
+            self.losses.on_operations(&self.operated);
             self.operations = Some(operations);
         } else if let Ok(routes) = ScanRegions::unwrap(answer) {
             let earlier = std::mem::take(&mut self.disputes);
@@ -133,6 +139,11 @@ impl Care {
         flawed.or_else(|| {
             world.hosts().find(is_damaged).map(|host| format!("host {} is down or damaged", host.0))
         })
+    }
+
+    /// Returns whether placement keeps a region awake, for an operation or a dispute.
+    pub(crate) fn is_kept_awake(&self, region_id: RegionId) -> bool {
+        self.operated.contains(&region_id) || self.disputes.contains_key(&region_id)
     }
 
     /// Returns the running operations, unless placement has not answered.
@@ -216,7 +227,9 @@ fn remove_wrong_copy(
             Some(**peer) != *leader,
         )
     };
-    if let Some(worst) = region.peers.iter().max_by_key(rank) {
+    // A replica that is pending may only be about to catch up.
+    let correct = losses::correct_voters(world, &census::Census::of(world), region);
+    if let Some(worst) = region.peers.iter().max_by_key(rank).filter(|worst| correct != [**worst]) {
         let request = ChangeRequest {
             epoch: Some(region.epoch),
             ..ChangeRequest::new(region.id, RegionChange::RemovePeer(worst.store_id))

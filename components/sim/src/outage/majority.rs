@@ -56,7 +56,10 @@ impl Majorities {
             |peer: &PeerIdentity| world.host_of(peer.store_id).is_some_and(|host| group.contains(&host));
         let counts = |peer: &PeerIdentity| {
             is_inside(peer)
-                && census.holders(world, region, peer).iter().all(|it| self.lets_acknowledge(it, region))
+                && census
+                    .holders(world, region, peer)
+                    .iter()
+                    .all(|it| self.lets_acknowledge(world, it, region))
         };
         let voters = region.peers.iter().filter(|peer| peer.role != PeerRole::Learner && is_inside(peer));
         let replicas: Vec<_> = voters
@@ -70,10 +73,20 @@ impl Majorities {
     }
 
     /// Returns whether the store of a replica with a region's keys can acknowledge that region's entries.
-    fn lets_acknowledge(&self, replica: &Replica, region: &Region) -> bool {
-        let has_peer = region.find_peer(replica.peer_id).is_some()
-            || self.quarantines.get(&replica.peer_id) == Some(&Quarantine::Known);
-        !replica.is_quarantined || (has_peer && !replica.needs_snapshot)
+    fn lets_acknowledge(&self, world: &World, replica: &Replica, region: &Region) -> bool {
+        // Neither a replica in quarantine nor a voter in a dispute takes a snapshot.
+        if replica.needs_snapshot && (replica.is_quarantined || world.has_had_wrong_value) {
+            false
+        } else if region.find_peer(replica.peer_id).is_some() {
+            true
+        } else if replica.is_quarantined {
+            self.quarantines.get(&replica.peer_id) == Some(&Quarantine::Known)
+        } else {
+            // A store that has missed a split has no replica of the child until the parent's leader brings it up to date.
+            world
+                .leader_of(replica.region.id)
+                .is_some_and(|(leader, _)| world.are_connected(leader, replica.host))
+        }
     }
 }
 

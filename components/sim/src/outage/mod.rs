@@ -69,7 +69,10 @@ impl Outage {
     /// Ends the plan, begins the faults, and checks service and traffic. The faults last until [`World::mend_all`].
     pub fn play(&self, scene: &mut Scene, seed: u64) -> Result<Figures, Violation> {
         let mut rng = Rng::new(seed, "victims");
+        // An outage is long, and its state changes slowly.
+        let was_sparse = std::mem::replace(&mut scene.checks.is_sparse, true);
         scene.plan.end();
+        scene.operator.end_upgrade();
         scene.plan.has_lasting_effects = true;
         if !self.keeps_faults {
             scene.world.mend_all();
@@ -86,6 +89,7 @@ impl Outage {
         }
         let figures = self.check_service(scene, &mut rng)?;
         traffic::check(scene)?;
+        scene.checks.is_sparse = was_sparse;
         Ok(figures)
     }
 

@@ -26,8 +26,8 @@ const INTERVAL: Duration = Duration::from_millis(400);
 /// The most regions that wait for a probe to succeed. The others get their turn later.
 const WAITING_MAX: usize = 8;
 
-/// The size of a large write, and the part of a store's memory that it may take.
-const WRITE_BYTES_MAX: u64 = 64 << 10;
+/// The size of a large write, like the entry of several busy clients, and the part of a store's memory that it may take.
+const WRITE_BYTES_MAX: u64 = 192 << 10;
 const WRITES_PER_MEMORY: u64 = 32;
 
 /// The bytes of a packet that passes a link with a wrong MTU, and the least bytes of a frame that does.

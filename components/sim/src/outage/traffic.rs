@@ -4,10 +4,15 @@
 
 use std::time::Duration;
 
+use store::{RegionStatus, Store};
+use types::{PeerRole, RegionId};
+
 use crate::{
+    care::Care,
     checks::{self, Violation},
     scene::Scene,
-    world::{Counters, World},
+    status::is_leader,
+    world::Counters,
 };
 
 /// The seconds over which traffic is counted: more than a stuck lane needs to reconnect.
@@ -22,18 +27,27 @@ const MESSAGES_PER_LINK: u64 = 40;
 /// The messages a second about regions, for each replica.
 const MESSAGES_PER_REPLICA: u64 = 2;
 
+/// The further ones for each follower of a leader that waits for a commit, or is in an operation or a dispute. It must know who
+/// answers, so each heartbeat interval has a heartbeat and an empty probe, with their answers.
+const MESSAGES_PER_AWAITED_FOLLOWER: u64 = 40;
+
+/// The further ones for a replica without a leader, and the most such replicas of a store that count: they share one schedule.
+const MESSAGES_PER_CANDIDATE: u64 = 8;
+const CANDIDATES_MAX: usize = 20;
+
 /// The bytes a second of entries and snapshots that arrive, for each replica.
 const BYTES_PER_REPLICA: u64 = 128;
 
-/// Takes the clients and the operator off the network, until the stores have been quiet for a window.
+/// Takes the clients off the network, until the stores have been quiet for a window.
 pub(super) fn check(scene: &mut Scene) -> Result<(), Violation> {
     scene.world.note(format_args!("the clients leave"));
     scene.world.network().set_clients_cut_off(true);
+    scene.operator.end_divisions();
     let mut excess = None;
     for _ in 0..WINDOW_COUNT {
         let before = scene.world.counters();
         scene.advance(scene.world.now() + Duration::from_secs(WINDOW_SECONDS), |_| false)?;
-        excess = find_excess(&scene.world, before);
+        excess = find_excess(scene, before);
         let Some(what) = &excess else { break };
         scene.world.note(format_args!("the stores send {what}"));
     }
@@ -41,10 +55,10 @@ pub(super) fn check(scene: &mut Scene) -> Result<(), Violation> {
     excess.map_or(Ok(()), |what| Err(Violation::Restless { what, statuses: checks::show(&scene.world) }))
 }
 
-fn find_excess(world: &World, before: Counters) -> Option<String> {
+fn find_excess(Scene { world, care, .. }: &Scene, before: Counters) -> Option<String> {
     let (after, host_count) = (world.counters(), world.hosts().count() as u64);
-    let replica_count: u64 =
-        world.hosts().filter_map(|host| world.store(host)).map(|store| store.regions().len() as u64).sum();
+    let stores = || world.hosts().filter_map(|host| world.store(host));
+    let replica_count: u64 = stores().map(|store| store.regions().len() as u64).sum();
     let link_count = host_count * (host_count - 1);
     let counts = [
         (
@@ -55,11 +69,29 @@ fn find_excess(world: &World, before: Counters) -> Option<String> {
         (
             "messages about regions",
             after.region_messages - before.region_messages,
-            MESSAGES_PER_REPLICA * replica_count,
+            stores().map(|store| region_messages_max(store, care)).sum(),
         ),
         ("other messages", after.store_messages - before.store_messages, MESSAGES_PER_LINK * link_count),
     ];
     let (name, count, bound) =
         counts.into_iter().find(|(_, count, bound)| count / WINDOW_SECONDS > *bound)?;
     Some(format!("{} {name} a second, where {bound} are allowed", count / WINDOW_SECONDS))
+}
+
+/// Returns the messages a second that the replicas of one store may cause.
+fn region_messages_max(store: &Store, care: &Care) -> u64 {
+    let replicas = store.regions();
+    let with_keys = || replicas.iter().filter(|it| it.id != RegionId::PLACEMENT);
+    let awaited_count = |leader: &RegionStatus| {
+        let peers = &leader.region.as_ref()?.peers;
+        let waits = care.is_kept_awake(leader.id)
+            || leader.commit_index < leader.last.index
+            || peers.iter().any(|it| it.role != PeerRole::Voter);
+        waits.then(|| peers.len() as u64 - 1)
+    };
+    MESSAGES_PER_REPLICA * replicas.len() as u64
+        + MESSAGES_PER_AWAITED_FOLLOWER
+            * with_keys().filter(|it| is_leader(it)).filter_map(awaited_count).sum::<u64>()
+        + MESSAGES_PER_CANDIDATE
+            * with_keys().filter(|it| it.leader.is_none()).take(CANDIDATES_MAX).count() as u64
 }

@@ -12,6 +12,10 @@ use super::{
 /// The time after which a connection whose packets vanish is closed, and a new one begins.
 const RECONNECT_AFTER: Duration = Duration::from_secs(4);
 
+/// The time until the new connection is open. The transport drops messages meanwhile, such as the entries that a leader resends as
+/// soon as it learns of the break. So the first append on the new connection is an empty probe.
+const CONNECT_TIME: Duration = Duration::from_millis(20);
+
 /// A flaw of one direction of a link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Flaw {
@@ -55,8 +59,8 @@ impl Flaws {
             }
             Flaw::DropsLarge(_) if now < *busy_until => Err(Delivery::Lost),
             Flaw::DropsLarge(bytes_max) if bytes > bytes_max => {
-                *busy_until = now + RECONNECT_AFTER;
-                Err(Delivery::Blocks { until: *busy_until })
+                *busy_until = now + RECONNECT_AFTER + CONNECT_TIME;
+                Err(Delivery::Blocks { until: now + RECONNECT_AFTER })
             }
             Flaw::Stuck(stuck) if stuck == lane.2 => Err(Delivery::Lost),
             Flaw::DropsLarge(_) | Flaw::Stuck(_) => Ok(now),

@@ -39,7 +39,7 @@ pub enum Delivery {
     Arrives(Vec<Moment>),
     /// The batch is lost without notice.
     Lost,
-    /// The batch is lost, and so are those behind it until the connection breaks. A new connection follows at once.
+    /// The batch is lost, and so are those behind it until the connection breaks. A new connection follows shortly.
     Blocks { until: Moment },
     /// The link is cut.
     Cut,
@@ -133,7 +133,7 @@ impl Network {
         self.cuts.insert((from, to));
     }
 
-    /// Cuts all links but those between stores, or restores them.
+    /// Cuts all links but those among the stores and the operator, or restores them.
     pub(crate) fn set_clients_cut_off(&mut self, are_cut_off: bool) {
         self.are_clients_cut_off = are_cut_off;
     }
@@ -158,7 +158,8 @@ impl Network {
     #[must_use]
     pub fn is_cut(&self, from: Site, to: Site) -> bool {
         self.cuts.contains(&(from, to))
-            || (self.are_clients_cut_off && !matches!((from, to), (Site::Host(_), Site::Host(_))))
+            || (self.are_clients_cut_off
+                && ![from, to].iter().all(|it| matches!(it, Site::Host(_) | Site::Operator)))
     }
 
     /// Decides the delivery of a small batch that is sent now.
@@ -284,8 +285,10 @@ mod tests {
         };
         assert_eq!(send(Moment(1), Lane::Append, 1), Delivery::Lost);
         assert!(matches!(send(Moment(1), Lane::Liveness, 1), Delivery::Arrives(_)));
-        assert!(matches!(send(until, Lane::Append, 100), Delivery::Arrives(_)));
-        assert!(matches!(send(until, Lane::Append, 101), Delivery::Blocks { .. }));
+        assert_eq!(send(until, Lane::Append, 101), Delivery::Lost);
+        let open = until + Duration::from_millis(100);
+        assert!(matches!(send(open, Lane::Append, 100), Delivery::Arrives(_)));
+        assert!(matches!(send(open, Lane::Append, 101), Delivery::Blocks { .. }));
     }
 
     #[test]
