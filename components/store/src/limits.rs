@@ -243,6 +243,9 @@ pub(crate) const AWAKE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// commit index together.
 pub(crate) const LEADER_ASK_AFTER: Duration = Duration::from_millis(500);
 
+/// The longest pause between two such questions. They only cover the loss of a message.
+pub(crate) const LEADER_ASK_PAUSE_MAX: Duration = Duration::from_secs(8);
+
 /// The time between two repetitions of the releases without an answer.
 pub(crate) const RELEASE_REPEAT_INTERVAL: Duration = Duration::from_millis(300);
 

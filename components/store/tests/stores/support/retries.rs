@@ -107,6 +107,23 @@ fn few_regions_test_a_stuck_link_and_all_catch_up_when_it_works() {
     assert_eq!(lagging_count(&cluster, &regions), 0);
 }
 
+#[test]
+fn a_follower_whose_acknowledgements_are_lost_seldom_asks_for_the_commit_index() {
+    let mut cluster = fortified();
+    cluster
+        .lose(|from, _, it| from == THIRD && matches!(body_of(it), Some(MessageBody::AppendAccepted { .. })));
+    assert_eq!(cluster.put(FIRST, "a", "2"), Ok(Outcome::Done));
+    cluster.lose(|_, to, it| to == THIRD && matches!(body_of(it), Some(MessageBody::Append { .. })));
+    cluster.pass(millis(20_000));
+    cluster.sent.clear();
+    cluster.pass(millis(20_000));
+    let count = sent_count(&cluster, |it| is_step(it, ReleaseStep::Asked));
+    assert!((1..=3).contains(&count), "{count}");
+    cluster.lose_nothing();
+    cluster.pass(millis(10_000));
+    assert_eq!(lagging_count(&cluster, &[RegionId::FIRST]), 0);
+}
+
 /// Returns stores of which the third needs a snapshot of each region, and has no capacity for any.
 fn with_missed_splits() -> (Cluster, Vec<RegionId>) {
     let mut cluster = fortified();
