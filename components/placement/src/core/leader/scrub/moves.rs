@@ -3,13 +3,14 @@
 //! replicas have been compared, and fails if they differ.
 //!
 //! The wait is bounded: a replica that sends no digest is left out, since moving away from its store may be the only cure.
+//! If the other digests prove nothing, only an operator or a repair drops that replica.
 
 use std::collections::BTreeMap;
 
-use types::{Digest, PeerIdentity, StoreId};
+use types::{Digest, PeerIdentity, PeerRole, Region, StoreId};
 
 use super::{Run, Serving, Transaction, judge::is_independent};
-use crate::core::{api::OperationState, limits::MOVE_SCRUBS_PER_STORE_MAX};
+use crate::core::{api::OperationState, limits::MOVE_SCRUBS_PER_STORE_MAX, operation::Operation};
 
 impl Serving {
     /// Begins the comparisons for which operations wait, the oldest first.
@@ -45,30 +46,71 @@ impl Serving {
         let (now, copies) = (self.now.monotonic, self.copies(&run.region));
         let is_expected = |peer: &PeerIdentity| {
             run.members.contains(&peer.id)
-                && digests.iter().all(|digest| digest.peer_id != peer.id)
+                && is_missing(peer, digests)
                 && copies.counts(peer)
                 && !self.soft.load(peer.store_id).is_unfit
         };
-        // Replicas that were copied from one another prove nothing, so the missing one gets all the time there is.
-        let before = self.verified_of(run.region.id);
-        let is_conclusive = digests.iter().filter(|it| is_independent(it, before)).count() > 1;
         run.before_move.is_some_and(|it| now >= it.grace_until)
             && !digests.is_empty()
-            && (now >= run.deadline || (is_conclusive && !run.region.peers.iter().any(is_expected)))
+            && (now >= run.deadline
+                || (self.is_conclusive(&run.region, digests) && !run.region.peers.iter().any(is_expected)))
+    }
+
+    /// Returns whether equal digests prove anything without the missing ones. Replicas that were copied from one another do not,
+    /// but a copy of a missing replica stands in for it.
+    fn is_conclusive(&self, region: &Region, digests: &[Digest]) -> bool {
+        let before = self.verified_of(region.id);
+        let counts = |digest: &&Digest| {
+            let source = digest.copied_from.and_then(|id| region.find_peer_on(id));
+            is_independent(digest, before) || source.is_some_and(|peer| is_missing(&peer, digests))
+        };
+        digests.iter().filter(counts).count() > 1
     }
 
     /// Lets the operation of a region that was just compared go on, or ends it.
-    pub(super) fn decide_move(&mut self, run: &Run, are_equal: bool, txn: &mut Transaction) {
+    pub(super) fn decide_move(
+        &mut self,
+        run: &Run,
+        digests: &[Digest],
+        are_equal: bool,
+        txn: &mut Transaction,
+    ) {
         let region_id = run.region.id;
         let Some(operation) = self.operations.find_by_region(region_id) else { return };
-        if are_equal && run.before_move.is_some_and(|it| it.operation_id == operation.id) {
-            self.soft.scrubs.cleared_moves.insert(operation.id);
-            self.push_goals(&[region_id]);
-        } else if !are_equal && self.awaited_comparison(operation).is_some() {
-            // It ends in the transaction that opens the dispute. Afterwards a removal would pass for the operator's verdict.
-            let reason =
-                format!("its replicas differ, so all of them stay: see `sheaf region verify {region_id}`");
-            self.draft_end(operation, OperationState::Failed, reason, txn);
+        if self.awaited_comparison(operation).is_none() {
+            return;
         }
+        let reason = if !are_equal {
+            // It ends in the transaction that opens the dispute. Afterwards a removal would pass for the operator's verdict.
+            format!("its replicas differ, so all of them stay: see `sheaf region verify {region_id}`")
+        } else if run.before_move.is_none_or(|it| it.operation_id != operation.id) {
+            return;
+        } else if let Some(id) = self.find_needed_store(run, digests, operation) {
+            format!(
+                "store {id} has sent no digest, and may have the last correct replica: fix that store, or give the replica \
+                 up with `sheaf region remove-peer {region_id} --on {id}`"
+            )
+        } else {
+            self.soft.scrubs.cleared_moves.insert(operation.id);
+            return self.push_goals(&[region_id]);
+        };
+        tracing::warn!(region = region_id.0, "region {region_id} does not move: {reason}");
+        self.draft_end(operation, OperationState::Failed, reason, txn);
     }
+
+    /// Returns the store of a replica that an operation would drop unseen, although the others are not proven.
+    fn find_needed_store(&self, run: &Run, digests: &[Digest], operation: &Operation) -> Option<StoreId> {
+        let (peers, goal) = (&run.region.peers, operation.goal.peers());
+        let mut dropped = peers.iter().filter(|peer| peer.role == PeerRole::Voter && !goal.contains(peer));
+        let is_named = operation.why.is_empty() && goal.iter().all(|peer| peers.contains(peer));
+        let is_repair = dropped.clone().any(|peer| !run.members.contains(&peer.id));
+        if is_named || is_repair || self.is_conclusive(&run.region, digests) {
+            return None;
+        }
+        dropped.find(|peer| is_missing(peer, digests)).map(|peer| peer.store_id)
+    }
+}
+
+fn is_missing(peer: &PeerIdentity, digests: &[Digest]) -> bool {
+    digests.iter().all(|digest| digest.peer_id != peer.id)
 }

@@ -88,7 +88,7 @@ impl Serving {
 
     fn compare(&mut self, run: &Run, digests: &[Digest], txn: &mut Transaction) -> (Verdict, String) {
         let (region, judgement) = (&run.region, self.record(run, digests, txn));
-        self.decide_move(run, judgement == Judgement::Equal, txn);
+        self.decide_move(run, digests, judgement == Judgement::Equal, txn);
         let stores = |ids: &[PeerId]| {
             let mut ids: Vec<_> = ids.iter().filter_map(|id| Some(region.find_peer(*id)?.store_id)).collect();
             ids.sort_unstable();
