@@ -5,7 +5,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use backup::Reader;
+use backup::{Reader, Stores};
 use client::{KeyMode, KeyRange};
 use tempfile::NamedTempFile;
 
@@ -108,7 +108,8 @@ async fn export(
     reader.close().await;
     let written = copied?;
     let disputed = reader.disputed_regions().await.map_err(|error| cluster.failure(error))?;
-    Ok((written, warn_of_disputes("the export", &disputed)))
+    let is_unchecked = disputed.is_empty() && cluster.lacks_placement();
+    Ok((written, if is_unchecked { Code::Partial } else { warn_of_disputes("the export", &disputed) }))
 }
 
 fn unwritable(name: &str, error: &io::Error) -> Failure {
