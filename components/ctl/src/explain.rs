@@ -153,7 +153,7 @@ const ENTRIES: &[Entry] = &[
         meaning: "A data directory went back in time, as after the restore of a disk snapshot, and is refused. If it has voted meanwhile, the other stores may hold two histories.",
         remedy: "Keep all directories. If every region serves: sheaf store drain ID, then sheaf store forget ID. If not, one history must go: \
                  stop the stores that served together with the older copy, and run `sheaf recover plan --out plan.json` at the store that its log names. \
-                 That gives up the writes since the copy started.",
+                 That loses the writes since the copy started.",
     },
     Entry {
         word: "overloaded",

@@ -91,7 +91,7 @@ async fn keep_versions(cluster: &Cluster, client: &Client) -> Result<()> {
     Ok(())
 }
 
-/// Writes and deletes so many keys that a scan has their deletions archived. One snapshot lies before the deletions.
+/// Writes and deletes enough keys for a scan to have their deletions archived. One snapshot lies before the deletions.
 async fn archive_deletions(cluster: &mut Cluster, client: &Client, golden: &mut Golden) -> Result<()> {
     let prefix = Golden::txn_key(client, "key-queue-");
     let others = golden.snapshots.values().last().context("a snapshot")?.clone();

@@ -22,7 +22,7 @@ pub(super) struct Report {
     variants: Vec<Variant>,
 }
 
-/// What some stores have under a key.
+/// The content of a key on some stores.
 #[derive(Serialize)]
 struct Variant {
     key: String,

@@ -17,7 +17,7 @@ use crate::{
 
 // The refusals that concern the whole store. Senders recognise them by their texts, which every release must keep.
 pub(super) const DISK_FULL: &str = "the disk is full";
-pub(super) const CROWDED: &str = "compactions are behind";
+pub(super) const COMPACTING: &str = "compactions are behind";
 pub(super) const NOT_INSTALLED: &str = "earlier snapshots are not installed yet";
 pub(super) const TOO_MANY: &str = "too many snapshots are being received";
 
@@ -70,7 +70,7 @@ impl Queue {
     }
 
     pub(super) fn on_refused(&mut self, now: Instant, to: StoreId, reason: &str) {
-        if [DISK_FULL, CROWDED, NOT_INSTALLED, TOO_MANY].contains(&reason) {
+        if [DISK_FULL, COMPACTING, NOT_INSTALLED, TOO_MANY].contains(&reason) {
             let pause = self.pauses.entry(to).or_default();
             *pause = (*pause * 2).clamp(SNAPSHOT_PAUSE_MIN, SNAPSHOT_PAUSE_MAX);
             self.paused_until.insert(to, now + *pause);

@@ -101,7 +101,7 @@ impl SnapshotWorker {
             return Err(queue::DISK_FULL.to_owned());
         }
         if self.parts.kv.stats().is_crowded {
-            return Err(queue::CROWDED.to_owned());
+            return Err(queue::COMPACTING.to_owned());
         }
         if self.parts.meta.reserved_count() >= SNAPSHOTS_WAITING_MAX {
             return Err(queue::NOT_INSTALLED.to_owned());
