@@ -7,10 +7,12 @@
 
 use std::collections::BTreeMap;
 
-use types::{Digest, PeerIdentity, PeerRole, Region, StoreId};
+use types::{Digest, PeerIdentity, PeerRole, Region, StoreId, WallTime};
 
 use super::{Run, Serving, Transaction, judge::is_independent};
-use crate::core::{api::OperationState, limits::MOVE_SCRUBS_PER_STORE_MAX, operation::Operation};
+use crate::core::{
+    api::OperationState, limits::MOVE_SCRUBS_PER_STORE_MAX, operation::Operation, request::Verdict,
+};
 
 impl Serving {
     /// Begins the comparisons for which operations wait, the oldest first.
@@ -95,7 +97,11 @@ impl Serving {
             return self.push_goals(&[region_id]);
         };
         tracing::warn!(region = region_id.0, "region {region_id} does not move: {reason}");
-        self.draft_end(operation, OperationState::Failed, reason, txn);
+        self.draft_end(operation, OperationState::Failed, reason.clone(), txn);
+        if are_equal {
+            // A drain tries again at once, so an operator's own comparison would never begin.
+            self.tell(region_id, WallTime(u64::MAX), Verdict::Unknown, reason);
+        }
     }
 
     /// Returns the store of a replica that an operation would drop unseen, although the others are not proven.
