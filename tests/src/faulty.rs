@@ -17,21 +17,36 @@ pub struct FaultyMachines {
 impl FaultyMachines {
     /// Compiles the library, and starts a cluster on sound machines.
     pub async fn start(options: Options) -> Result<FaultyMachines> {
+        let (launcher, _library) = FaultyMachines::launcher()?;
+        Ok(FaultyMachines { cluster: Cluster::start(Options { launcher, ..options }).await?, _library })
+    }
+
+    /// Does the same as [`Cluster::prepare`].
+    pub(crate) fn prepare() -> Result<FaultyMachines> {
+        let (launcher, _library) = FaultyMachines::launcher()?;
+        Ok(FaultyMachines {
+            cluster: Cluster::prepare(Options { launcher, ..Options::default() })?,
+            _library,
+        })
+    }
+
+    fn launcher() -> Result<(Vec<String>, TempDir)> {
         let folder = TempDir::new()?;
         let library = folder.path().join("machine.so");
         compile("machine.c", &library, &["-shared", "-fPIC", "-Wall", "-Wextra", "-Werror"])?;
-        let launcher = vec!["env".to_owned(), format!("LD_PRELOAD={}", library.display())];
-        Ok(FaultyMachines {
-            cluster: Cluster::start(Options { launcher, ..options }).await?,
-            _library: folder,
-        })
+        Ok((vec!["env".to_owned(), format!("LD_PRELOAD={}", library.display())], folder))
     }
 
     /// Restarts a store with its wall clock ahead.
     pub fn restart_ahead(&mut self, at: usize, seconds: u32) -> Result<()> {
-        fs::write(self.cluster.data_dir(at).with_extension("ahead"), seconds.to_string())?;
+        self.shift_clock(at, seconds.into())?;
         self.cluster.kill(at)?;
         self.cluster.spawn(at)
+    }
+
+    /// Moves a store's wall clock, from its next start on.
+    pub(crate) fn shift_clock(&self, at: usize, seconds: i64) -> Result<()> {
+        Ok(fs::write(self.cluster.data_dir(at).with_extension("ahead"), seconds.to_string())?)
     }
 
     pub fn delay_fsyncs(&self, at: usize, millis: u32) -> Result<()> {

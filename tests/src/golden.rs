@@ -3,9 +3,10 @@
 use std::{
     collections::BTreeMap,
     fs,
+    os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
     process::Command,
-    time::Duration,
+    time::{Duration, SystemTime},
 };
 
 use anyhow::{Context, Result, ensure};
@@ -15,13 +16,14 @@ use proto::{kvrpcpb, tikvpb::tikv_client::TikvClient};
 use serde::{Deserialize, Serialize};
 use types::{ClusterVersion, memcomparable::encode_key};
 
-use crate::{Cluster, Options, eventually};
+use crate::{Cluster, FaultyMachines, Options, eventually};
 
 const STORES: [&str; 3] = ["store-1", "store-2", "store-3"];
 const BACKUPS: &str = "backups";
 const ENCRYPTED_BACKUPS: &str = "encrypted-backups";
 const BACKUP_KEY: &str = "backup.key";
 const RECORD: &str = "golden.json";
+const DOWNTIME_SECONDS: i64 = 60;
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The contents of a golden cluster. Old archives have this form, or a part of it.
@@ -135,13 +137,32 @@ impl Golden {
     /// Starts the binary under test on the directories of an archive, at new addresses.
     pub fn unpack(name: &str) -> Result<(Golden, Cluster)> {
         let mut cluster = Cluster::prepare(Options::default())?;
+        let golden = Golden::extract(name, &cluster)?;
+        (0..STORES.len()).try_for_each(|at| cluster.spawn(at))?;
+        Ok((golden, cluster))
+    }
+
+    /// Does the same with the stores' clocks set back to the time at which the archive was written. From format 3 on a lock
+    /// lives for an hour at most, so at the present time the stores would roll the archive's open transactions back.
+    pub fn unpack_in_its_time(name: &str) -> Result<(Golden, FaultyMachines)> {
+        let mut machines = FaultyMachines::prepare()?;
+        let golden = Golden::extract(name, &machines.cluster)?;
+        let written = fs::metadata(machines.cluster.folder().join(RECORD))?.mtime();
+        let now = i64::try_from(SystemTime::UNIX_EPOCH.elapsed()?.as_secs())?;
+        for at in 0..STORES.len() {
+            machines.shift_clock(at, written + DOWNTIME_SECONDS - now)?;
+            machines.cluster.spawn(at)?;
+        }
+        Ok((golden, machines))
+    }
+
+    fn extract(name: &str, cluster: &Cluster) -> Result<Golden> {
         run(Command::new("tar")
             .args(["--no-same-owner", "-xzf"])
             .arg(archive(name))
             .arg("-C")
             .arg(cluster.folder()))?;
-        (0..STORES.len()).try_for_each(|at| cluster.spawn(at))?;
-        Ok((serde_json::from_slice(&fs::read(cluster.folder().join(RECORD))?)?, cluster))
+        Ok(serde_json::from_slice(&fs::read(cluster.folder().join(RECORD))?)?)
     }
 
     /// Creates [`Golden::SESSION_KEY`] if it is absent, as the first write of a session. Returns whether the answer is a success.

@@ -33,7 +33,8 @@ async fn the_keyspaces_of_format_3_open_whole_and_their_backups_are_restored() -
 }
 
 async fn open_and_use(name: &str) -> Result<()> {
-    let (golden, mut cluster) = Golden::unpack(name)?;
+    let (golden, mut machines) = Golden::unpack_in_its_time(name)?;
+    let cluster = &mut machines.cluster;
     eventually("the peer in quarantine to end", TIMEOUT, async || {
         let log = cluster.log(2);
         ensure!(log.contains("is in quarantine") && log.contains("this peer has ended"), "{log}");
@@ -46,18 +47,18 @@ async fn open_and_use(name: &str) -> Result<()> {
     })
     .await?;
     cluster.sheaf("backup abandon --yes", 0).await?;
-    compare_outputs(&cluster, &golden).await?;
-    compare_versions(&cluster, &golden).await?;
+    compare_outputs(cluster, &golden).await?;
+    compare_versions(cluster, &golden).await?;
 
-    finalize_with_kills(&mut cluster).await?;
+    finalize_with_kills(cluster).await?;
     let client = cluster.client().await?;
     ensure!(golden.locks.len() == 2);
     for (name, start_ts) in &golden.locks {
         finish(&client, name, Timestamp(*start_ts)).await?;
     }
-    compare_versions(&cluster, &golden).await?;
+    compare_versions(cluster, &golden).await?;
     let newest = golden.snapshots.values().last().context("a snapshot")?;
-    for repository in repositories(&cluster, &golden) {
+    for repository in repositories(cluster, &golden) {
         compare(&restored(&repository, client.key_mode()).await?, None, newest).await?;
     }
     Ok(())
