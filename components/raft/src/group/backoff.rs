@@ -29,7 +29,7 @@ impl RaftGroup {
     /// Returns whether a peer waits for its snapshot or for the end of a hold, so that its silence means nothing.
     #[must_use]
     pub fn is_waiting(&self, peer: PeerId) -> bool {
-        self.progress_of(peer).is_some_and(Progress::is_waiting) && self.is_fortified()
+        self.progress_of(peer).is_some_and(Progress::is_waiting) && self.has_fortifying_quorum()
     }
 
     /// Returns whether this leader needs no answer: a quorum fortifies it, and has all that it accepts.

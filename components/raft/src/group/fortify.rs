@@ -88,9 +88,15 @@ impl RaftGroup {
     /// promises. A joint configuration lasts for one round trip, and relies on [`RaftGroup::lease`].
     #[must_use]
     pub fn is_fortified(&self) -> bool {
+        matches!(&self.role, RoleState::Leader(leader) if self.hard_state.commit >= leader.first_index)
+            && self.has_fortifying_quorum()
+    }
+
+    /// Returns whether no other peer can be elected. Unlike a lease, this needs no commit in the present term.
+    pub(super) fn has_fortifying_quorum(&self) -> bool {
         let RoleState::Leader(leader) = &self.role else { return false };
         let configuration = self.configurations.in_force();
-        let is_sole_leader = !leader.has_sent_timeout_now && self.hard_state.commit >= leader.first_index;
+        let is_sole_leader = !leader.has_sent_timeout_now;
         is_sole_leader
             && !configuration.is_joint()
             && leader
@@ -101,7 +107,8 @@ impl RaftGroup {
     #[must_use]
     pub fn hears_quorum(&self, now: Instant) -> bool {
         let RoleState::Leader(leader) = &self.role else { return false };
-        self.lease(now).is_some() || (leader.is_quiet && now < self.quorum_heard_at(leader) + LEASE)
+        self.lease(now).is_some()
+            || (leader.is_quiet && self.is_fortified() && now < self.quorum_heard_at(leader) + LEASE)
     }
 
     /// Makes this leader send heartbeats to all peers until `until`, so that it knows which of them answer.
@@ -141,7 +148,7 @@ impl RaftGroup {
 
     /// Decides from which peers this leader expects an answer. Every input that can change that ends here, or in a Ready.
     pub(super) fn update_rest(&mut self, now: Instant) {
-        let (is_fortified, last_index) = (self.is_fortified(), self.log.last().index);
+        let (is_fortified, last_index) = (self.has_fortifying_quorum(), self.log.last().index);
         let RoleState::Leader(leader) = &mut self.role else { return };
         let is_probing = now < leader.probes_until && !leader.progress.is_empty();
         leader.is_quiet = is_fortified && leader.transfer.is_none() && !is_probing;

@@ -76,6 +76,19 @@ fn regions_whose_only_follower_is_full_send_nothing_until_it_has_space() {
 }
 
 #[test]
+fn new_leaders_whose_followers_are_full_send_nothing_until_these_have_space() {
+    let (mut cluster, regions) = with_regions();
+    [SECOND, THIRD].into_iter().for_each(|id| cluster.set_free_bytes(id, 0));
+    cluster.pass(millis(1_000));
+    cluster.restart(FIRST);
+    cluster.pass(millis(5_000));
+    assert_eq!(idle_cost(&mut cluster), 0);
+    [SECOND, THIRD].into_iter().for_each(|id| cluster.set_free_bytes(id, u64::MAX));
+    cluster.advance(millis(2_000));
+    assert_eq!(leaderless_count(&cluster, &regions), 0);
+}
+
+#[test]
 fn below_version_4_the_pauses_between_entries_to_a_full_store_grow() {
     let mut cluster = three_voters(ClusterVersion(3));
     cluster.set_free_bytes(THIRD, 0);
