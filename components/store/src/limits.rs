@@ -356,7 +356,10 @@ pub(crate) const WITNESS_WAIT: Duration = Duration::from_secs(3);
 /// The longest wait before it also votes. Placement takes a store for alive as long.
 pub(crate) const WITNESS_WAIT_TO_VOTE: Duration = Duration::from_secs(10);
 
-/// The time for which a peer remembers a dispute. Placement repeats it each second, unless it elects a leader.
+/// The most that one answer of placement adds to a store's time in contact with it. Stores report each second.
+pub(crate) const PLACEMENT_CONTACT_STEP_MAX: Duration = Duration::from_secs(2);
+
+/// The time in contact with placement after which a store forgets a dispute. Placement repeats an open one each second.
 pub(crate) const DISPUTE_KNOWN_FOR: Duration = Duration::from_secs(20);
 
 /// The number of own runs whose last marks a store keeps. A witness of an older one is not heard.

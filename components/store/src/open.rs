@@ -42,7 +42,7 @@ use crate::{
     peer::{Peer, PeerStart, behaviour, options},
     ports::{PlacementClient, Transport},
     read::{DiskReader, ReadWorker},
-    round::RaftWorker,
+    round::{RaftWorker, saved_disputes},
     router::{DiskReaders, Router},
     session_life::SessionLife,
     shared::Shared,
@@ -96,7 +96,8 @@ impl Store {
         let store = Store { inner: Arc::clone(&shared) };
         let trash = Trash::open(&shared)?;
         let upkeep = Upkeep::new(&shared, records, trash);
-        Ok((store, make_actors(&shared, &transport, peers, &endings, upkeep)))
+        let disputes = saved_disputes(&*shared.log)?;
+        Ok((store, make_actors(&shared, &transport, peers, &endings, &disputes, upkeep)))
     }
 }
 
@@ -277,6 +278,7 @@ fn make_actors(
     transport: &Arc<dyn Transport>,
     peers: Vec<Peer>,
     endings: &BTreeMap<RegionId, PeerId>,
+    disputes: &[RegionId],
     upkeep: Upkeep,
 ) -> Vec<Box<dyn Runnable>> {
     let router = &shared.router;
@@ -290,6 +292,7 @@ fn make_actors(
         for (region_id, peer_id) in endings.iter().filter(|(id, _)| router.raft_at(**id) == at) {
             worker.resume_end(*region_id, *peer_id);
         }
+        disputes.iter().filter(|id| router.raft_at(**id) == at).for_each(|id| worker.note_dispute(*id));
         actors.push(Box::new(Actor::new(format!("raft-{at}"), Arc::clone(mailbox), worker)));
     }
     for (at, mailbox) in router.apply.iter().enumerate() {

@@ -98,9 +98,17 @@ impl<F: Fn(&PeerIdentity) -> CopyFacts> Copies<'_, F> {
     /// A quarantined voter helps to commit a split but never applies it, so the new regions lack its vote. A healthy majority
     /// is not enough: one of its stores may die a moment later, which the unsplit region would survive. A silent voter is no
     /// obstacle, because the majority that commits the split also applies it.
+    ///
+    /// In a dispute it is one. It would keep the keys of all parts in its old replica, and lose them when any part moves away.
     pub fn check_split(&self) -> Result<(), Objection> {
         let corrupt = voters(self.peers).find(|peer| !(self.facts)(peer).is_whole);
-        corrupt.map_or(Ok(()), |peer| Err(Objection::Corrupt(peer.store_id)))
+        let absent =
+            voters(self.peers).find(|peer| self.is_disputed && (self.facts)(peer) != CopyFacts::SOUND);
+        match (corrupt, absent) {
+            (Some(peer), _) => Err(Objection::Corrupt(peer.store_id)),
+            (None, Some(peer)) => Err(Objection::Unreliable(peer.store_id)),
+            (None, None) => Ok(()),
+        }
     }
 
     /// Returns the replicas to compare before the region goes to `goal`, because a voter that it drops may be the last correct

@@ -73,6 +73,8 @@ pub enum Feature {
     RecoveredSettings,
     /// The store from which a replica has got its last snapshot, in its apply state and in its digests.
     SnapshotSources,
+    /// The local rows in which a store keeps its disputed regions.
+    DisputeRows,
 }
 
 impl Feature {
@@ -108,7 +110,8 @@ impl Feature {
             Feature::EntryRefusals
             | Feature::LinkReports
             | Feature::RecoveredSettings
-            | Feature::SnapshotSources => ClusterVersion(4),
+            | Feature::SnapshotSources
+            | Feature::DisputeRows => ClusterVersion(4),
         }
     }
 }

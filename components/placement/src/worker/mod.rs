@@ -185,7 +185,7 @@ impl PlacementWorker {
         let PlacementMessage { id, is_response, body } = message;
         if is_response {
             return match codec::decode_response(body) {
-                Ok(response) => self.agent.on_response(now, from, id, response),
+                Ok(response) => self.on_response(now, from, id, response),
                 Err(error) => tracing::warn!(store = %from, %error, "malformed placement response"),
             };
         }
@@ -197,6 +197,13 @@ impl PlacementWorker {
                 self.respond(now, caller, Response::Failed(Error::Invalid(error.to_string())));
             }
         }
+    }
+
+    fn on_response(&mut self, now: Now, from: StoreId, request_id: u64, response: Response) {
+        if matches!(response, Response::Report(_)) {
+            self.store.note_placement_answer();
+        }
+        self.agent.on_response(now, from, request_id, response);
     }
 
     fn on_request(&mut self, now: Now, caller: Caller, message: Message) {
@@ -288,7 +295,7 @@ impl PlacementWorker {
         let Caller { store_id, request_id } = caller;
         if store_id == self.record.id {
             self.is_unsettled = true;
-            self.agent.on_response(now, store_id, request_id, response);
+            self.on_response(now, store_id, request_id, response);
         } else {
             let body = codec::encode_response(response);
             self.post(store_id, PlacementMessage { id: request_id, is_response: true, body });

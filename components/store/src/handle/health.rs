@@ -20,6 +20,11 @@ impl Store {
         self.inner.damage.peers(peer_of)
     }
 
+    /// Notes that placement has answered a report. A store forgets a dispute only while that happens.
+    pub fn note_placement_answer(&self) {
+        self.inner.health.note_placement_answer(self.inner.clock.monotonic());
+    }
+
     /// Declares stores lost for good, durably. Refused for this store, and for one that was heard a short while ago.
     /// Blocks.
     pub(crate) fn fence(&self, lost: &[StoreId]) -> Result<()> {

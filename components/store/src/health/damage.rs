@@ -106,6 +106,10 @@ impl Damage {
         !self.regions.lock().is_empty()
     }
 
+    pub(crate) fn concerns(&self, region_id: RegionId) -> bool {
+        self.regions.lock().contains_key(&region_id)
+    }
+
     /// Ends a store whose directory went back in time.
     pub(crate) fn on_outdated(&self, witness: types::StoreId) {
         (self.fatal)(&crate::error::OpenError::Outdated(witness).to_string());

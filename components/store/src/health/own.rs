@@ -17,7 +17,7 @@ use crate::{
     error::{Error, Result},
     health::fitness::Unfitness,
     lease::ReceivedSupport,
-    limits::{TIMESTAMP_FAILURE_KEPT, TIMESTAMPS_LACK_AFTER},
+    limits::{PLACEMENT_CONTACT_STEP_MAX, TIMESTAMP_FAILURE_KEPT, TIMESTAMPS_LACK_AFTER},
     message::Lane,
 };
 
@@ -46,6 +46,8 @@ pub(crate) struct OwnHealth {
     pub(crate) snapshot_bytes: AtomicU64,
     /// The times of the first and the last question for a timestamp that has failed since the last answer.
     failed_questions: Mutex<Option<(Instant, Instant)>>,
+    /// The time of placement's last answer to a report, and the time for which such answers have kept coming in this run.
+    placement_contact: Mutex<(Instant, Duration)>,
     pub(crate) condition: Mutex<StoreCondition>,
 }
 
@@ -138,6 +140,7 @@ impl OwnHealth {
             snapshot_lanes: Mutex::default(),
             failed_questions: Mutex::default(),
             snapshot_bytes: AtomicU64::new(0),
+            placement_contact: Mutex::default(),
             condition: Mutex::default(),
         }
     }
@@ -184,6 +187,16 @@ impl OwnHealth {
 
     pub(crate) fn newest_timestamp(&self) -> u64 {
         self.newest_timestamp.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn note_placement_answer(&self, now: Instant) {
+        let (answered_at, total) = &mut *self.placement_contact.lock();
+        *total += now.since(std::mem::replace(answered_at, now)).min(PLACEMENT_CONTACT_STEP_MAX);
+    }
+
+    /// Reads a clock that stands still while placement does not answer.
+    pub(crate) fn time_with_placement(&self) -> Duration {
+        self.placement_contact.lock().1
     }
 
     /// Trusts no lease that rests on messages made up to `now`.

@@ -73,4 +73,6 @@ pub(crate) struct Birth {
     pub(crate) first: LogPosition,
     /// True if the peer leads the first term. This holds in the run that first applies the split, and not in a replay.
     pub(crate) leads: bool,
+    /// True if the parent is in a dispute. Its differing keys may lie in any child.
+    pub(crate) is_disputed: bool,
 }

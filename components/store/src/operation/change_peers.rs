@@ -196,8 +196,7 @@ impl Peer {
             step @ (SafeStep::Propose(_) | SafeStep::HandOver(_)) => {
                 // Placement sends a disputed region only removals that an operator has named. A peer remembers a dispute for
                 // a while after its end, and that must not delay the repair.
-                let is_disputed =
-                    self.is_disputed(now) && goal.iter().all(|peer| copies.peers.contains(peer));
+                let is_disputed = self.is_disputed() && goal.iter().all(|peer| copies.peers.contains(peer));
                 Copies { is_disputed, ..copies }.check_named_change(&goal).map_or(SafeStep::Wait, |()| step)
             }
             step @ (SafeStep::Reached | SafeStep::Wait) => step,

@@ -110,7 +110,10 @@ impl RaftWorker {
         let Some(peer) = self.peers.get_mut(&region_id) else {
             return responder.reply(Err(Error::RegionNotFound(region_id)));
         };
-        peer.probe(now.monotonic);
+        // A dispute lasts until an operator ends it, and must not cost heartbeats all that time.
+        if !matches!(action, AdminAction::Dispute) {
+            peer.probe(now.monotonic);
+        }
         // Splits and merges check the epoch themselves: a repeated one belongs to an earlier epoch, and is answered all the same.
         match (action, peer.check_leads(store_id, None)) {
             (AdminAction::DestroyPeer(region), _) => {
@@ -127,7 +130,7 @@ impl RaftWorker {
                 responder.reply(self.on_quarantine(now.monotonic, region_id, peer_id))
             }
             (AdminAction::Dispute, _) => {
-                peer.note_dispute(now.monotonic);
+                self.note_dispute(region_id);
                 responder.reply(Ok(()));
             }
             (_, Err(error)) => responder.reply(Err(error)),

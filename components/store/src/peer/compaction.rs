@@ -60,8 +60,7 @@ impl Peer {
     ) -> u64 {
         let (truncated, target) =
             (self.group.truncated().index, flushed.index.min(self.group.applied_index()));
-        let target =
-            if self.is_disputed(shared.clock.monotonic()) { target.min(self.index_of_all()) } else { target };
+        let target = if self.may_be_corrupt(shared) { target.min(self.index_of_all()) } else { target };
         if target > truncated {
             self.truncate_to(shared, target, flushed, out);
         }
@@ -106,7 +105,7 @@ impl Peer {
     fn truncation_target(&self, now: Instant, shared: &Shared, flushed: Index, room: LogRoom) -> Index {
         let done = flushed.min(self.group.applied_index());
         let kept_entries = shared.config.log_kept_entries;
-        if self.is_disputed(now) && room.may_wait {
+        if room.may_wait && self.may_be_corrupt(shared) {
             return self.index_of_all().min(done);
         }
         let bounds = if self.is_leader() && room.may_wait {
@@ -122,6 +121,11 @@ impl Peer {
         let empty = LogAge::default();
         let limit = self.log_age.as_deref().unwrap_or(&empty).find_limit(now, done, &bounds);
         limit.max(self.index_of_all()).min(done)
+    }
+
+    /// Returns whether a snapshot from here could not stand in for the log: the peer that lacks it may be the last correct replica.
+    fn may_be_corrupt(&self, shared: &Shared) -> bool {
+        self.is_disputed() || shared.damage.concerns(self.region_id)
     }
 
     /// Returns the index up to which every peer has the log.

@@ -5,7 +5,7 @@ use raft::{Message, MessageBody, Replication};
 use types::{Copies, CopyFacts, Index, Instant, Objection, PeerId, PeerIdentity, PeerRole};
 
 use super::{Peer, shows_log};
-use crate::limits::{CAUGHT_UP_ENTRIES, DISPUTE_KNOWN_FOR, SILENT_AFTER};
+use crate::limits::{CAUGHT_UP_ENTRIES, SILENT_AFTER};
 
 impl Peer {
     /// Returns the copies of the configuration in force, without regard to a dispute. `asked_at` is the commit index at the time
@@ -40,28 +40,34 @@ impl Peer {
     }
 
     pub(crate) fn check_split(&self, now: Instant) -> Result<(), Objection> {
-        self.copies(now, Index(0)).check_split()
+        let copies = self.copies(now, Index(0));
+        // A leader that has just woken has no recent answers, so the heartbeats between the stores decide.
+        let facts = |peer: &PeerIdentity| CopyFacts {
+            is_heard: !self.avoided.unreachable.contains(&peer.store_id),
+            ..(copies.facts)(peer)
+        };
+        Copies { peers: copies.peers, is_disputed: self.is_disputed(), facts }.check_split()
     }
 
-    pub(crate) fn note_dispute(&mut self, now: Instant) {
-        self.hints.get_or_insert_default().disputed_until = Some(now + DISPUTE_KNOWN_FOR);
+    pub(crate) fn set_disputed(&mut self, is_disputed: bool) {
+        self.hints.get_or_insert_default().is_disputed = is_disputed;
     }
 
     /// Returns whether the copies differ. A snapshot could then replace the only right one, so voters catch up by the log.
-    pub(crate) fn is_disputed(&self, now: Instant) -> bool {
-        self.hints.iter().any(|hints| hints.disputed_until > Some(now))
+    pub(crate) fn is_disputed(&self) -> bool {
+        self.hints.iter().any(|hints| hints.is_disputed)
     }
 
     /// Returns whether a snapshot would replace a voter's copy in a dispute. A voter that has missed a split has no copy to lose,
     /// and the majority may need it.
-    pub(crate) fn keeps_copy_of(&self, now: Instant, id: PeerId) -> bool {
-        self.is_disputed(now)
+    pub(crate) fn keeps_copy_of(&self, id: PeerId) -> bool {
+        self.is_disputed()
             && self.group.configuration().is_voter(id)
             && self.hints.iter().all(|hints| !hints.empty_peers.contains(&id))
     }
 
     pub(super) fn note_empty_peer(&mut self, Message { from, body, .. }: &Message) {
-        let Some(hints) = self.hints.as_mut().filter(|hints| hints.disputed_until.is_some()) else { return };
+        let Some(hints) = self.hints.as_mut().filter(|hints| hints.is_disputed) else { return };
         let is_empty = matches!(body, MessageBody::HeartbeatResponse { last_index: Index(0), .. });
         if is_empty || shows_log(body) {
             hints.empty_peers.retain(|id| id != from && self.group.configuration().is_voter(*id));

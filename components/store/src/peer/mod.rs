@@ -123,7 +123,7 @@ pub(crate) struct Hints {
     diverged_from: Option<(PeerId, Term)>,
     /// True if that leader lacks an entry which is committed here.
     is_contradicted: bool,
-    disputed_until: Option<Instant>,
+    is_disputed: bool,
     /// The peers without data, by their last answers in a dispute.
     empty_peers: Vec<PeerId>,
     /// The keys of the region, as the messages that created this peer named them; used until the peer has a descriptor.
@@ -385,7 +385,7 @@ impl Peer {
         self.hints.take_if(|hints| {
             hints.range.is_none()
                 && hints.diverged_from.is_none()
-                && hints.disputed_until.is_none()
+                && !hints.is_disputed
                 && hints.contacts.is_empty()
                 && hints.quarantined.is_empty()
         });

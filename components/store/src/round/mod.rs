@@ -1,6 +1,7 @@
 //! The raft worker: one round handles every region that has mail, and hands one batch to each of the next stages.
 
 mod client_ids;
+mod disputes;
 mod hand_over;
 mod hold;
 mod lifecycle;
@@ -20,7 +21,8 @@ use raft::MessageBody;
 use telemetry::names;
 use types::{Feature, Instant, RegionId, StoreId, Term};
 
-use self::{hold::HeldRegions, lifecycle::Lifecycle, sleep::Sleepers, support::Support};
+pub(crate) use self::disputes::saved_disputes;
+use self::{disputes::Dispute, hold::HeldRegions, lifecycle::Lifecycle, sleep::Sleepers, support::Support};
 use crate::{
     admission::waiting::{drop_request, is_awaited},
     disk::space::Space,
@@ -53,6 +55,7 @@ pub(crate) struct RaftWorker {
     awake_count: u32,
     /// Regions with a log that could be truncated, now or later.
     with_log: BTreeSet<RegionId>,
+    disputes: BTreeMap<RegionId, Dispute>,
     /// Regions with something to do in this round.
     pub(crate) touched: Vec<RegionId>,
     pub(crate) out: RoundOutput,
@@ -141,6 +144,7 @@ impl RaftWorker {
             timers: BTreeSet::new(),
             awake_count: 0,
             with_log: BTreeSet::new(),
+            disputes: BTreeMap::new(),
             touched: Vec::new(),
             out: RoundOutput::default(),
             lease_clock: LeaseClock::default(),
@@ -189,6 +193,7 @@ impl RaftWorker {
             RaftMail::OwnFitness(unfitness) => self.on_own_fitness(now.monotonic, unfitness),
             RaftMail::Preference(preference) => self.on_preference(preference),
             RaftMail::Pulse(number) => {
+                self.expire_disputes();
                 let is_at_rest = self.awake_count == 0 && !self.support.has_awake_peers();
                 self.shared.router.liveness.send(LivenessMail::Pulse { at: self.at, number, is_at_rest });
             }

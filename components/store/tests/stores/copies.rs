@@ -10,8 +10,9 @@ use crate::{
     FIRST,
     cluster::{Cluster, to_peers},
     damage::ended,
+    get,
     logs::Lines,
-    quarantine::three_voters,
+    quarantine::{overwrite, three_voters},
 };
 
 const SECOND: StoreId = StoreId(1_001);
@@ -197,4 +198,65 @@ fn in_a_dispute_a_follower_catches_up_by_the_log() {
         cluster.advance(WHILE);
         assert_eq!(cluster.region(FIRST).peers, goal);
     }
+}
+
+/// Writes enough to truncate a region's log. Returns whether the first store has kept all of it.
+fn keeps_log(cluster: &mut Cluster, key: &str) -> bool {
+    let region_id = cluster.find_region(FIRST, key).expect("it has the key");
+    let last_index = cluster.status(FIRST, region_id).expect("it has a peer").last.index;
+    for _ in 0..300 {
+        assert_eq!(cluster.put_to(region_id, key, &"2".repeat(1_000)), Ok(Outcome::Done));
+    }
+    cluster.advance(WHILE);
+    cluster.sent.clear();
+    cluster.truncated(FIRST, region_id) <= last_index
+}
+
+#[test]
+fn a_dispute_outlives_a_split_a_restart_and_the_silence_of_placement() {
+    let mut cluster = three_voters(ClusterVersion::LATEST);
+    assert_eq!(cluster.admin(FIRST, AdminAction::Dispute), Ok(()));
+    assert_eq!(cluster.admin(FIRST, cluster.split_at(FIRST, "m", 7)), Ok(()));
+    cluster.advance(WHILE);
+    cluster.sent.clear();
+    cluster.restart(FIRST);
+    cluster.pass(10 * WHILE);
+    cluster.kill(THIRD);
+    cluster.advance(WHILE);
+    assert!(keeps_log(&mut cluster, "a") && keeps_log(&mut cluster, "z"));
+
+    for _ in 0..25 {
+        cluster.store(FIRST).note_placement_answer();
+        cluster.pass(Duration::from_secs(1));
+    }
+    assert!(!keeps_log(&mut cluster, "a"));
+    cluster.restart(FIRST);
+    cluster.advance(4 * WHILE);
+    assert!(!keeps_log(&mut cluster, "z"));
+}
+
+#[test]
+fn a_disputed_region_sleeps_and_splits_only_with_all_of_its_voters() {
+    let mut cluster = three_voters(ClusterVersion::LATEST);
+    let disk = cluster.kill(THIRD);
+    for _ in 0..10 {
+        assert_eq!(cluster.admin(FIRST, AdminAction::Dispute), Ok(()));
+        cluster.advance(Duration::from_secs(1));
+    }
+    assert_eq!(cluster.asleep_count(FIRST), cluster.peer_count(FIRST));
+    let refusal = cluster.admin(FIRST, cluster.split_at(FIRST, "m", 7)).expect_err("a voter is down");
+    assert!(refusal.to_string().contains("on store 1002"), "{refusal}");
+    cluster.revive(THIRD, disk);
+    cluster.advance(WHILE);
+    assert_eq!(cluster.admin(FIRST, cluster.split_at(FIRST, "m", 7)), Ok(()));
+}
+
+#[test]
+fn a_replica_that_has_found_itself_corrupt_keeps_the_log_for_a_follower() {
+    let mut cluster = three_voters(ClusterVersion::LATEST);
+    cluster.kill(THIRD);
+    overwrite(&cluster, FIRST, "a", b"\xff");
+    assert!(cluster.read(FIRST, get("a")).is_err());
+    cluster.advance(WHILE);
+    assert!(keeps_log(&mut cluster, "z"));
 }

@@ -36,7 +36,7 @@ fn engine_key(key: &str) -> Vec<u8> {
     keys::join(keys::user_key(key.as_bytes()))
 }
 
-fn overwrite(cluster: &Cluster, store: StoreId, key: &str, row: &[u8]) {
+pub(crate) fn overwrite(cluster: &Cluster, store: StoreId, key: &str, row: &[u8]) {
     let mut batch = KvBatch::new();
     batch.put(&[&engine_key(key)], &[row]);
     cluster.disk(store).1.write(&batch).expect("memory does not fail");

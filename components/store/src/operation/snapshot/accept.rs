@@ -50,7 +50,7 @@ impl RaftWorker {
 impl Peer {
     /// Asks the snapshot worker to send this region's data to a peer that lacks log entries which are truncated here.
     pub(in crate::operation) fn send_snapshot(&mut self, now: Instant, to: PeerId, out: &mut RoundOutput) {
-        if self.is_quarantined || self.keeps_copy_of(now, to) {
+        if self.is_quarantined || self.keeps_copy_of(to) {
             self.group.report_snapshot(now, to, raft::SnapshotOutcome::Failed);
         } else if let Some(to) = self.find_identity(to) {
             let (from, term) = (self.me, self.group.term());

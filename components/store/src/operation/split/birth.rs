@@ -19,7 +19,12 @@ use crate::{
 
 impl Birth {
     /// Returns the birth of the peer `me`, unless its place is taken.
-    pub(super) fn new(child: &ChildDraft, me: PeerIdentity, parent: &LogPosition) -> Option<Birth> {
+    pub(super) fn new(
+        child: &ChildDraft,
+        me: PeerIdentity,
+        parent: &LogPosition,
+        is_disputed: bool,
+    ) -> Option<Birth> {
         let Some(Claim::Free(known, vote_not_before)) = child.claim else { return None };
         let region = &child.region;
         let first = first_position(parent, region.id);
@@ -32,7 +37,7 @@ impl Birth {
         };
         let leads = child.leader_store == me.store_id;
         let region = Arc::new(region.clone());
-        Some(Birth { region, me, hard_state, vote_not_before, first, leads })
+        Some(Birth { region, me, hard_state, vote_not_before, first, leads, is_disputed })
     }
 
     /// Returns the birth of the only voter of a region that begins empty.
@@ -44,7 +49,15 @@ impl Birth {
         let first = crate::disk::bootstrap::first_position(cluster_id, region.id);
         let hard_state = HardState { term: Term::FIRST, vote: Some(me.id), commit: first.index };
         let region = Arc::new(region.clone());
-        Birth { region, me, hard_state, vote_not_before: Instant::ZERO, first, leads: true }
+        Birth {
+            region,
+            me,
+            hard_state,
+            vote_not_before: Instant::ZERO,
+            first,
+            leads: true,
+            is_disputed: false,
+        }
     }
 
     pub(in crate::operation) fn region(&self) -> &Arc<Region> {
@@ -87,7 +100,7 @@ impl RaftWorker {
         self.lifecycle.expected.remove(&region_id);
         let Some(view) = self.shared.views.find(region_id) else { return };
         let configurations = vec![birth.configuration()];
-        let Birth { region, me, hard_state, vote_not_before, first, leads } = birth;
+        let Birth { region, me, hard_state, vote_not_before, first, leads, is_disputed } = birth;
         let initial = InitialState {
             hard_state,
             truncated: first,
@@ -114,6 +127,9 @@ impl RaftWorker {
             last_command: None,
         };
         self.add_peer(Peer::new(now.monotonic, start));
+        if is_disputed {
+            self.note_dispute(region_id);
+        }
         self.touch(region_id);
     }
 }

@@ -103,7 +103,7 @@ impl RaftWorker {
         let (mut children, mut births) = (Vec::new(), Vec::new());
         for child in draft.children {
             let me = child.region.find_peer_on(store_id);
-            let birth = me.and_then(|me| Birth::new(&child, me, &draft.position));
+            let birth = me.and_then(|me| Birth::new(&child, me, &draft.position, peer.is_disputed()));
             let peer_id = me.unwrap_or(peer.me).id;
             children.push(BornRegion { region: child.region, peer_id, is_dropped: birth.is_none() });
             if let Some(birth) = birth {
