@@ -2,11 +2,11 @@
 //!
 //! Injected damage always spares one voter, so each loss takes a step of the cluster. That step must be a [`Cause`], and the
 //! cluster must have had reason to trust a replica that it kept: the region was in no dispute, and that replica's store had not
-//! reported it. The exception is [`Cause::ForgottenDispute`].
+//! reported it. The exception is [`Cause::LagWithoutSpace`].
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use types::{KeyRange, PeerId, PeerIdentity, PeerRole, Region, RegionId};
+use types::{KeyRange, PeerId, PeerIdentity, PeerRole, Reason, Region, RegionId};
 
 use super::{
     census::{Census, Replica, share_keys},
@@ -34,8 +34,8 @@ pub enum Cause {
     MoveBesideFault,
     /// It has fallen behind a truncated log, so only the snapshot of a corrupt replica can bring it up to date.
     Lag,
-    /// The same in a dispute, in which peers keep their logs unless they have restarted, lost placement, or run out of space.
-    ForgottenDispute,
+    /// The same with known damage. Peers then keep their logs, but not at the price of a full disk.
+    LagWithoutSpace,
 }
 
 #[derive(Default)]
@@ -48,8 +48,8 @@ pub(crate) struct Losses {
     idle_at: BTreeMap<RegionId, Moment>,
     /// The last look at which a store of each region was faulty.
     faulty_at: BTreeMap<RegionId, Moment>,
-    /// The number of starts of each machine, and the last look at which its peers may have forgotten a dispute.
-    forgetful_at: BTreeMap<HostId, (u64, Moment)>,
+    /// The last look at which each machine was short of disk space.
+    full_at: BTreeMap<HostId, Moment>,
     looked_at: Moment,
     pub(crate) counts: BTreeMap<Cause, u64>,
 }
@@ -103,15 +103,12 @@ impl Losses {
                 [(_, correct)] => correct.iter().find_map(|peer| self.cause(world, region, peer)),
                 _ => Some(Cause::Merge),
             };
-            let is_forgetful = |it: &&Replica| {
-                self.forgetful_at
-                    .get(&it.host)
-                    .is_some_and(|(_, at)| world.now().since(*at) <= FAULT_REMEMBERED_FOR)
+            let was_full = |it: &&Replica| {
+                self.full_at.get(&it.host).is_some_and(|at| world.now().since(*at) <= FAULT_REMEMBERED_FOR)
             };
-            let is_forgotten =
-                cause == Some(Cause::Lag) && is_disputed(region.id) && corrupt().any(is_forgetful);
+            let lacks_space = cause == Some(Cause::Lag) && corrupt().any(was_full);
             let Some(cause) =
-                cause.filter(|_| !is_known).or_else(|| is_forgotten.then_some(Cause::ForgottenDispute))
+                cause.filter(|_| !is_known).or_else(|| lacks_space.then_some(Cause::LagWithoutSpace))
             else {
                 return Err(Violation::Misstep(format!(
                     "region {} has lost its last correct replica (cause: {cause:?}, damage known: {is_known})\n\
@@ -153,14 +150,10 @@ impl Losses {
             |host| !world.is_healthy(host) || world.hosts().any(|other| !world.are_connected(host, other));
         let faulty = self.census.replicas().filter(|it| it.needs_snapshot || is_faulty(it.host));
         self.faulty_at.extend(faulty.map(|it| (it.region.id, world.now())));
-        let placement = world.leader_of(RegionId::PLACEMENT).map(|(host, _)| host);
-        for host in world.hosts() {
-            let (known, generation) = (self.forgetful_at.entry(host).or_default(), world.generation(host));
-            let is_reminded = placement.is_some_and(|it| world.is_awake(it) && world.are_connected(host, it));
-            if known.0 != generation || !world.is_healthy(host) || !is_reminded {
-                *known = (generation, world.now());
-            }
-        }
+        let is_full = |host: &HostId| {
+            world.store(*host).is_some_and(|it| it.condition().unfitness.has(Reason::DiskFull))
+        };
+        self.full_at.extend(world.hosts().filter(is_full).map(|host| (host, world.now())));
     }
 
     /// Checks that a replica is in quarantine only if its keys were corrupt on its store, or it has to absorb such keys.

@@ -141,9 +141,8 @@ impl Care {
         })
     }
 
-    /// Returns whether placement keeps a region awake, for an operation or a dispute.
-    pub(crate) fn is_kept_awake(&self, region_id: RegionId) -> bool {
-        self.operated.contains(&region_id) || self.disputes.contains_key(&region_id)
+    pub(crate) fn has_operation(&self, region_id: RegionId) -> bool {
+        self.operated.contains(&region_id)
     }
 
     /// Returns the running operations, unless placement has not answered.

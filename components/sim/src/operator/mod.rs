@@ -46,6 +46,8 @@ pub struct Operator {
     /// For each open request for a timestamp, the highest one that had been received before it.
     asked_behind: BTreeMap<CallId, u64>,
     last_timestamp: u64,
+    /// False while the cluster has no clients. A store retries a request for a timestamp for as long as its caller waits.
+    pub(crate) takes_timestamps: bool,
     /// The question that the operator repeats until it has a verdict.
     verifying: Option<VerifyRegion>,
     pub verification_count: u64,
@@ -80,6 +82,7 @@ impl Operator {
             splits: Splits::new(seed, key_count, region_count),
             asked_behind: BTreeMap::new(),
             last_timestamp: 0,
+            takes_timestamps: true,
             verifying: None,
             verification_count: 0,
             timestamp_count: 0,
@@ -150,7 +153,10 @@ impl Operator {
     pub fn on_alarm(&mut self, world: &mut World, number: u64) {
         if number == TIMESTAMP {
             self.verifying.into_iter().for_each(|request| self.request(world, request));
-            return self.ask_timestamp(world);
+            if self.takes_timestamps {
+                self.ask_timestamp(world);
+            }
+            return world.alarm(world.now() + TIMESTAMP_INTERVAL, Alarm::Operator(TIMESTAMP));
         }
         if number == DIVISION {
             return self.splits.divide(world, DIVISION);
@@ -257,7 +263,6 @@ impl Operator {
         let body = CallBody::Placement(AllocateTimestamps { count }.into());
         let call = world.call(Site::Operator, self.any_host(world), body);
         self.asked_behind.insert(call, self.last_timestamp);
-        world.alarm(world.now() + TIMESTAMP_INTERVAL, Alarm::Operator(TIMESTAMP));
     }
 
     /// Asks the leader of a region to transfer the leadership to another voter.

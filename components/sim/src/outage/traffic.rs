@@ -27,8 +27,8 @@ const MESSAGES_PER_LINK: u64 = 40;
 /// The messages a second about regions, for each replica.
 const MESSAGES_PER_REPLICA: u64 = 2;
 
-/// The further ones for each follower of a leader that waits for a commit, or is in an operation or a dispute. It must know who
-/// answers, so each heartbeat interval has a heartbeat and an empty probe, with their answers.
+/// The further ones for each follower of a leader in an operation. It must know who answers, so each heartbeat interval has a
+/// heartbeat and an empty probe, with their answers. Placement limits the operations of a store, whatever its number of regions.
 const MESSAGES_PER_AWAITED_FOLLOWER: u64 = 40;
 
 /// The further ones for a replica without a leader, and the most such replicas of a store that count: they share one schedule.
@@ -43,6 +43,7 @@ pub(super) fn check(scene: &mut Scene) -> Result<(), Violation> {
     scene.world.note(format_args!("the clients leave"));
     scene.world.network().set_clients_cut_off(true);
     scene.operator.end_divisions();
+    scene.operator.takes_timestamps = false;
     let mut excess = None;
     for _ in 0..WINDOW_COUNT {
         let before = scene.world.counters();
@@ -52,6 +53,7 @@ pub(super) fn check(scene: &mut Scene) -> Result<(), Violation> {
         scene.world.note(format_args!("the stores send {what}"));
     }
     scene.world.network().set_clients_cut_off(false);
+    scene.operator.takes_timestamps = true;
     excess.map_or(Ok(()), |what| Err(Violation::Restless { what, statuses: checks::show(&scene.world) }))
 }
 
@@ -84,9 +86,7 @@ fn region_messages_max(store: &Store, care: &Care) -> u64 {
     let with_keys = || replicas.iter().filter(|it| it.id != RegionId::PLACEMENT);
     let awaited_count = |leader: &RegionStatus| {
         let peers = &leader.region.as_ref()?.peers;
-        let waits = care.is_kept_awake(leader.id)
-            || leader.commit_index < leader.last.index
-            || peers.iter().any(|it| it.role != PeerRole::Voter);
+        let waits = care.has_operation(leader.id) || peers.iter().any(|it| it.role != PeerRole::Voter);
         waits.then(|| peers.len() as u64 - 1)
     };
     MESSAGES_PER_REPLICA * replicas.len() as u64
