@@ -29,8 +29,8 @@ const ENTRIES: &[Entry] = &[
     },
     Entry {
         word: "behind",
-        meaning: "A copy of a region is not up to date. It counts only after it has caught up.",
-        remedy: "Wait. If it lasts, look at the disk and the network of its store.",
+        meaning: "A replica lags behind its leader. It counts as healthy only after it has caught up.",
+        remedy: "Wait. If it persists, look at the disk and the network of its store.",
     },
     Entry {
         word: "broken-link",
@@ -39,8 +39,8 @@ const ENTRIES: &[Entry] = &[
     },
     Entry {
         word: "clock-ahead",
-        meaning: "Regions took writes while the clocks of most stores were ahead. Values that got a time to live then live longer by that error.",
-        remedy: "Write those values again. In cluster version 1 times to live also stand still there, until the upgrade is finalized.",
+        meaning: "Regions accepted writes while the clocks of most stores were ahead. Values written with a TTL at that time expire later by that offset.",
+        remedy: "Write those values again. In cluster version 1 TTLs also stop counting down in those regions, until the upgrade is finalized.",
     },
     Entry {
         word: "config",
@@ -49,43 +49,43 @@ const ENTRIES: &[Entry] = &[
     },
     Entry {
         word: "contention",
-        meaning: "Many transactions want the same keys at the same time. They wait for one another, or fail and begin again.",
+        meaning: "Many transactions contend for the same keys. They wait for one another, or abort and retry.",
         remedy: "To see the keys: sheaf lock list --older-than 0s. Spread such a key over several, or lock it before reading it.",
     },
     Entry {
         word: "damaged",
-        meaning: "A copy of a region is damaged, or differs from the others. Placement replaces it without a command if another copy is known to be whole. Among copies that differ, that takes a majority of replicas that were not copied from one another.",
-        remedy: "Check the device: sheaf events. If it lasts, start the stores that are down or add a store, keep all data directories, and ask for the reason: sheaf region verify ID",
+        meaning: "A replica is corrupt, or differs from the others. Placement replaces it automatically if another replica is known to be intact. If replicas differ, that needs a majority of replicas that agree and were not copied from one another.",
+        remedy: "Check the device: sheaf events. If it persists, start the stores that are down or add a store, keep all data directories, and ask for the reason: sheaf region verify ID",
     },
     Entry {
         word: "disk_full",
-        meaning: "A store has little room beside its reserve and the space for its flushes and compactions. Without any it leads nothing, and a region takes no new data if its leader or most of its copies have no room.",
-        remedy: "Make room outside of the data directory, or move regions away: sheaf store drain ID",
+        meaning: "A store has little free space beyond its reserve and the headroom for flushes and compactions. With none left it hands over its leaders. A region accepts no new data if its leader or most of its replicas are out of space.",
+        remedy: "Free up space outside of the data directory, or move regions away: sheaf store drain ID",
     },
     Entry {
         word: "diverged",
-        meaning: "The log of a region differs from its leader's at the same place. A disk or the memory of one of the two stores is faulty, or other stores have lost committed entries.",
+        meaning: "The log of a region differs from its leader's at the same index. A disk or the memory of one of the two stores is faulty, or other stores have lost committed entries.",
         remedy: "If the store's log names a committed entry, keep its data directory. Find the faulty machine, then: sheaf store drain ID",
     },
     Entry {
         word: "down",
-        meaning: "The store sends no heartbeats and does not answer. After the time of the setting replace_after its copies are made elsewhere.",
+        meaning: "The store sends no heartbeats and does not answer. After replace_after has passed, its replicas are rebuilt on other stores.",
         remedy: "Start the store with its data directory. If its disk is lost: sheaf store drain ID, then sheaf store forget ID",
     },
     Entry {
         word: "draining",
-        meaning: "An operator has asked that the store be emptied. It serves until its last copy has moved.",
-        remedy: "To watch it: sheaf store drain ID. To end it: sheaf store drain ID --undo",
+        meaning: "An operator is draining the store. It serves until its last replica has moved.",
+        remedy: "To watch it: sheaf store drain ID. To cancel it: sheaf store drain ID --undo",
     },
     Entry {
         word: "expires",
-        meaning: "A certificate or its CA ends within 30 days. After that, no store accepts its holder.",
+        meaning: "A certificate or its CA expires within 30 days. After that, no store accepts its holder.",
         remedy: "Renew it, and copy the files over the old ones; no restart is needed: sheaf cert store NAME --renew",
     },
     Entry {
         word: "few-copies",
-        meaning: "A region has fewer copies than wanted that are up to date, on live stores without a fault. It may not survive the next loss.",
-        remedy: "Start the stores that are down, mend those that `sheaf check` names, or add one. Missing copies are then made without a command.",
+        meaning: "A region is under-replicated: too few of its replicas are up to date and on healthy stores. It may not survive another failure.",
+        remedy: "Start the stores that are down, fix those that `sheaf check` names, or add one. Missing replicas are then rebuilt automatically.",
     },
     Entry {
         word: "hot-region",
@@ -95,7 +95,7 @@ const ENTRIES: &[Entry] = &[
     Entry {
         word: "hot-spot",
         meaning: "One key, or the end of ascending keys, overloads a store. One part of any split would get all of that load.",
-        remedy: "Spread the requests over more keys, for example by a prefix from a hash. For reads, cache the value, or read from followers.",
+        remedy: "Spread the requests over more keys, for example with a hash prefix. For reads, cache the value, or read from followers.",
     },
     Entry {
         word: "insecure",
@@ -104,8 +104,8 @@ const ENTRIES: &[Entry] = &[
     },
     Entry {
         word: "labels",
-        meaning: "Placement reads only the labels zone, rack and host, and compares them letter by letter. All stores without a zone share one.",
-        remedy: "To see the labels: sheaf store list -o wide. Correct --labels, and restart the store; copies then move to fit.",
+        meaning: "Placement reads only the labels zone, rack and host, and compares them exactly. All stores without a zone share one.",
+        remedy: "To see the labels: sheaf store list -o wide. Correct --labels, and restart the store; replicas then move to fit.",
     },
     Entry {
         word: "large",
@@ -114,39 +114,39 @@ const ENTRIES: &[Entry] = &[
     },
     Entry {
         word: "lock",
-        meaning: "A transaction is over a minute old, and has locks. Its client hangs, or has died with locks that live long. Writers and backups may wait for them.",
+        meaning: "A transaction is over a minute old, and has locks. Its client hangs, or has died with locks that have a long TTL. Writers and backups may wait for them.",
         remedy: "To see the keys: sheaf lock list --older-than 1min. To end them: sheaf lock end TRANSACTION",
     },
     Entry {
         word: "no-leader",
-        meaning: "No copy of a region leads it now, so it can be neither read nor written. An election takes about a second.",
-        remedy: "Wait. If it lasts: sheaf region show ID",
+        meaning: "A region has no leader, so it can be neither read nor written. An election takes about a second.",
+        remedy: "Wait. If it persists: sheaf region show ID",
     },
     Entry {
         word: "no-majority",
-        meaning: "Most copies of a region are on stores that are down. It can be neither read nor written.",
-        remedy: "Start these stores with the data directories that they had. Erase nothing: their disks may hold the only copies. \
-                 If the disks are lost for good, run `sheaf recover plan --out plan.json`.",
+        meaning: "Most replicas of a region are on stores that are down. It can be neither read nor written.",
+        remedy: "Start these stores with the data directories that they had. Erase nothing: their disks may hold the \
+                 only replicas. If the disks are lost permanently, run `sheaf recover plan --out plan.json`.",
     },
     Entry {
         word: "no-reads",
-        meaning: "The store that leads a region has damaged data or its reads hang, and no other store has taken over. Reads may fail.",
-        remedy: "Keep the data directory. Start the stores that are down, so that a sound copy can lead: sheaf region show ID",
+        meaning: "The store that leads a region has corrupt data or its reads hang, and no other store has taken over. Reads may fail.",
+        remedy: "Keep the data directory. Start the stores that are down, so that a healthy replica can lead: sheaf region show ID",
     },
     Entry {
         word: "no-witness",
-        meaning: "A store votes, and since its start has not heard a store that may remember its last writes. If its directory is an older copy, acknowledged writes can be lost.",
+        meaning: "A store votes, and since its start has not reached a store that may remember its last writes. If its directory is an older copy, acknowledged writes can be lost.",
         remedy: "After an ordinary restart nothing is at risk: bring the other store back. If the directory is from a snapshot or a copy, stop the store now: sheaf explain older-copy",
     },
     Entry {
         word: "no-writes",
-        meaning: "The leader of a region, or most of its copies, take no writes: disks are full or hang, links are stuck, or the copies are far behind.",
-        remedy: "`sheaf check` names the stores and links at fault. Make room, or fix the disks or the network; the region then goes on by itself.",
+        meaning: "The leader of a region, or most of its replicas, accept no writes: disks are full or hang, links are stuck, or the replicas are far behind.",
+        remedy: "`sheaf check` names the stores and links at fault. Free up space, or fix the disks or the network; the region then recovers automatically.",
     },
     Entry {
         word: "not-serving",
-        meaning: "The process runs, and is opening its data, waits for its cluster, or is stopping.",
-        remedy: "Ask its page /readyz, which says which. A new cluster needs: sheaf init",
+        meaning: "The process is running, but is still opening its data, waiting for its cluster, or stopping.",
+        remedy: "Its HTTP endpoint /readyz gives the reason. A new cluster needs: sheaf init",
     },
     Entry {
         word: "older-copy",
@@ -157,17 +157,17 @@ const ENTRIES: &[Entry] = &[
     },
     Entry {
         word: "overloaded",
-        meaning: "A store refuses a twentieth of its requests or more, because its memory, a queue or its connections are at their limit.",
+        meaning: "A store refuses 5 % of its requests or more, because its memory, a queue or its connections are at their limit.",
         remedy: "Lower the load, or find the limit: sheaf check, sheaf top. Then split hot regions, add stores, or raise memory_limit.",
     },
     Entry {
         word: "processor",
-        meaning: "Threads of the stores have work and wait for a processor.",
+        meaning: "The stores are short of CPU: their threads are runnable but wait to be scheduled.",
         remedy: "Look for other programs on the machines with `top`. If there are none, add cores or stores.",
     },
     Entry {
         word: "removed",
-        meaning: "The id of the store was retired, by an operator or after a long silence. No region needs it.",
+        meaning: "The id of the store was retired, by an operator or after a long outage. No region needs it.",
         remedy: "To use the machine again, start a store with an empty data directory. It gets a new id.",
     },
     Entry {
@@ -177,17 +177,17 @@ const ENTRIES: &[Entry] = &[
     },
     Entry {
         word: "revoked",
-        meaning: "An operator has taken every right from the name or the serial number of a certificate.",
+        meaning: "An operator has revoked the name or the serial number of a certificate.",
         remedy: "To see the table: sheaf role list. To undo it: sheaf role grant NAME ROLE",
     },
     Entry {
         word: "safe-point",
-        meaning: "Stores remove the old versions below the safe point, and refuse reads there. It follows the setting version_life, unless a service holds it or a region does not serve. Until it moves, old versions fill the disks.",
-        remedy: "Let the service that `sheaf check` names go on, or wait until its hold expires. Else: sheaf status",
+        meaning: "Stores garbage-collect old MVCC versions below the safe point, and refuse reads there. The safe point follows the setting version_life, unless a service holds it or a region does not serve. Until it moves, old versions fill the disks.",
+        remedy: "Let the service that `sheaf check` names advance its safe point, or wait until its hold expires. Otherwise: sheaf status",
     },
     Entry {
         word: "scrub-overdue",
-        meaning: "The copies of a region have not been found equal for twice the setting scrub_every. The scrub needs all of them up to date.",
+        meaning: "The replicas of a region have not been found equal for twice the setting scrub_every. The scrub needs all of them up to date.",
         remedy: "Ask for the reason: sheaf region verify ID. If the stores cannot read their data in that time, raise scrub_every.",
     },
     Entry {
@@ -198,17 +198,17 @@ const ENTRIES: &[Entry] = &[
     Entry {
         word: "slow-disk",
         meaning: "The stores spend most of their time in fsync, and one takes 10 ms or more on average. Every write waits for that.",
-        remedy: "Use SSDs that no other program uses. More writes in flight raise the throughput, for they share an fsync.",
+        remedy: "Use SSDs that no other program uses. More writes in flight raise the throughput, because they share an fsync.",
     },
     Entry {
         word: "compactions",
         meaning: "Clients write more than compactions can merge, so the stores slow the writes to the rate that they sustain.",
-        remedy: "Write less, or add stores. If cores and disk have room, raise compaction_threads.",
+        remedy: "Write less, or add stores. If CPU and disk have headroom, raise compaction_threads.",
     },
     Entry {
         word: "cache",
         meaning: "Most reads miss the block cache, and wait for the disk.",
-        remedy: "Add memory or stores, or use faster disks. If the disk takes more reads at once, raise disk_readers.",
+        remedy: "Add memory or stores, or use faster disks. If the disk can serve more parallel reads, raise disk_readers.",
     },
     Entry {
         word: "slow-link",
@@ -217,8 +217,8 @@ const ENTRIES: &[Entry] = &[
     },
     Entry {
         word: "slow-store",
-        meaning: "One store waits for its disk, its compactions or its processor, and the others do not. The regions that it leads are slow.",
-        remedy: "A store with a very slow disk hands over by itself. Else let others lead while you look at the machine: sheaf store drain ID --leaders-only",
+        meaning: "One store waits for its disk, its compactions or its CPU, and the others do not. The regions that it leads are slow.",
+        remedy: "A store with a very slow disk hands over its leaders automatically. Otherwise move them while you look at the machine: sheaf store drain ID --leaders-only",
     },
     Entry {
         word: "timestamps-ahead",
@@ -232,18 +232,18 @@ const ENTRIES: &[Entry] = &[
     },
     Entry {
         word: "unfit",
-        meaning: "The store should lead nothing now: its disk is full, slow, stuck or damaged, its links are stuck or slow, it gets no timestamps, it fails repeatedly, its clock is off, it is stopping, or its leaders are drained.",
+        meaning: "The store is unfit to lead regions: its disk is full, slow, stuck or corrupt, its links are stuck or slow, it gets no timestamps, it fails repeatedly, its clock is off, it is stopping, or its leaders are drained.",
         remedy: "Look for \"this store hands over the regions that it leads\" in its log, which names the reason.",
     },
     Entry {
         word: "unreadable-row",
-        meaning: "The placement leader cannot read one of its rows, so it does not serve. Another binary wrote the row, or it is damaged.",
+        meaning: "The placement leader cannot read one of its rows, so it does not serve. Another binary wrote the row, or it is corrupt.",
         remedy: "Keep all data directories. Start the binary that wrote them, or a newer one. For a report: sheaf debug bundle",
     },
     Entry {
         word: "zones",
-        meaning: "One zone has most copies of a region, or of the placement group. The loss of that zone stops them.",
-        remedy: "Run stores in three zones or more. Copies then spread without a command: sheaf op list",
+        meaning: "One zone has most replicas of a region, or of the placement group. The loss of that zone stops them.",
+        remedy: "Run stores in three zones or more. Replicas then spread automatically: sheaf op list",
     },
 ];
 
@@ -251,7 +251,7 @@ const ENTRIES: &[Entry] = &[
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example: sheaf explain no-majority\nExample: sheaf explain")]
 pub struct Args {
-    /// A word of an answer, a log line or a metric. Default: list all words.
+    /// A problem code or other term from output, a log line or a metric. Default: list all terms.
     word: Option<String>,
     #[command(flatten)]
     output: Output,
@@ -272,8 +272,17 @@ fn list() -> Answer {
     .foot(["For one of them: sheaf explain WORD"])
 }
 
+/// The words that messages use for a problem, each with the problem's code.
+pub(crate) const ALIASES: [(&str, &str); 2] = [("few-replicas", "few-copies"), ("corrupt", "damaged")];
+
+/// Returns the code for which an alias stands, and any other word as it is.
+pub(crate) fn code_of(word: &str) -> &str {
+    ALIASES.into_iter().find(|(alias, _)| *alias == word).map_or(word, |(_, code)| code)
+}
+
 pub(crate) fn explain(word: &str) -> Result<Answer> {
-    let is_it = |entry: &&Entry| entry.word.replace('_', "-") == word.to_lowercase().replace(['_', ' '], "-");
+    let wanted = word.to_lowercase().replace(['_', ' '], "-");
+    let is_it = |entry: &&Entry| entry.word.replace('_', "-") == code_of(&wanted);
     let entry = ENTRIES.iter().find(is_it).ok_or_else(|| {
         Failure::new(Code::NotFound, format!("there is no explanation of {word:?}"))
             .hint("`sheaf explain` lists the words")

@@ -48,7 +48,7 @@ pub enum Verb {
         #[command(flatten)]
         changing: Changing,
     },
-    /// Give a setting its default value.
+    /// Reset a setting to its default.
     #[command(after_help = "Example: sheaf setting unset balancing --yes")]
     Unset {
         /// The setting's name.
@@ -65,36 +65,43 @@ pub enum Verb {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 #[value(rename_all = "snake_case")]
 pub enum Name {
-    /// `on`: copies, leaders and load are spread over the stores. `off`: they are not, but a slow store hands over.
+    /// `on`: replicas, leaders and load are spread over the stores. `off`: they are not, but a slow store still hands over its
+    /// leaders.
     Balancing,
-    /// The time after which the copies on a silent store are replaced, from 10s to 365d.
+    /// The time after which the replicas on an unresponsive store are replaced, from 10s to 365d.
     ReplaceAfter,
-    /// The time without a write after which a client's session expires, from 5min to 1d. Until then a repeated write gets its
-    /// first answer.
+    /// The time without a write after which a client's session expires, from 5min to 1d. Until then a retried write returns its
+    /// original result.
     SessionLife,
     /// The zones whose stores should lead, separated by commas, or `any`.
     LeaderZones,
-    /// The time without clients after which small neighbouring regions are merged, from 10s to 365d, or `never`.
+    /// The idle time after which small neighbouring regions are merged, from 10s to 365d, or `never`.
     MergeAfter,
     /// The age of the last backup at which `sheaf check` and an alert report it, from 1s to 365d, or `never`. It needs cluster
     /// version 2.
     BackupMaxAge,
-    /// The time for which transactions can read a value after it was replaced, and the longest transaction, from 5s to 365d. It
+    /// The MVCC retention time: how long overwritten values stay readable, and so the longest transaction, from 5s to 365d. It
     /// needs cluster version 2.
     VersionLife,
-    /// The number of copies of each region: 1, 3, 5 or 7. It needs cluster version 2.
+    /// The number of replicas of each region: 1, 3, 5 or 7. Also named `copies`. It needs cluster version 2.
+    #[value(name = "replicas", alias = "copies")]
     Copies,
-    /// The kinds of balancing, separated by commas, of copies, space, leaders, load, splits and speed; or `all`, or `none`. It
-    /// needs cluster version 2.
+    /// The kinds of balancing, separated by commas: replicas (shown as `copies`), space, leaders, load, splits and speed; or
+    /// `all`, or `none`. It needs cluster version 2.
     BalanceBy,
-    /// The time in which the copies of all regions are compared once, from 10s to 365d, or `never`. It needs cluster version 2.
+    /// The interval at which the scrub compares the replicas of each region, from 10s to 365d, or `never`. It needs cluster
+    /// version 2.
     ScrubEvery,
 }
 
 /// A setting, as answers show it.
 #[derive(Debug, Serialize)]
 struct Line {
+    /// The name in JSON.
     name: &'static str,
+    /// The name in a table.
+    #[serde(skip)]
+    text: &'static str,
     value: String,
     default: &'static str,
     changed: Option<Moment>,
@@ -115,7 +122,7 @@ pub(crate) async fn list(context: &Context) -> Result<Answer> {
     let lines = Name::ALL.map(|name| name.line(&settings));
     let row = |line: &Line| {
         [
-            line.name.into(),
+            line.text.into(),
             line.value.clone().into(),
             line.default.into(),
             line.changed.map(Cell::moment).into(),
@@ -169,7 +176,11 @@ async fn change(changing: &Changing, name: Name, value: &str, expected: Option<S
     let value = input::escaped(value.trim());
     let action = format!("change the setting {}", name.text());
     changing.rehearse(&context, &action, Change::ChangeSettings(request.clone())).await?;
-    if changing.is_agreed(&format!("{}: {old} becomes {value}{}", name.text(), warning(&request, &status)))? {
+    if changing.is_agreed(&format!(
+        "{}: {old} will become {value}{}",
+        name.text(),
+        warning(&request, &status)
+    ))? {
         context.request(&action, async |mut admin| admin.change_settings(request.clone()).await).await?;
         print_line(&format!("{} is {value}", name.text()));
     }
@@ -204,6 +215,11 @@ impl Name {
         }
     }
 
+    /// Returns the name in the stores' rows, in backups and in JSON.
+    fn stored_name(self) -> &'static str {
+        if self == Name::Copies { "copies" } else { self.text() }
+    }
+
     fn text(self) -> &'static str {
         match self {
             Name::Balancing => "balancing",
@@ -213,7 +229,7 @@ impl Name {
             Name::MergeAfter => "merge_after",
             Name::BackupMaxAge => "backup_max_age",
             Name::VersionLife => "version_life",
-            Name::Copies => "copies",
+            Name::Copies => "replicas",
             Name::BalanceBy => "balance_by",
             Name::ScrubEvery => "scrub_every",
         }
@@ -253,9 +269,10 @@ impl Name {
                 row.scrub_every_millis.map_or_else(|| self.default().to_owned(), time_or_never)
             }
         };
-        let last = row.changed.iter().find(|last| last.setting == self.text());
+        let last = row.changed.iter().find(|last| last.setting == self.stored_name());
         Line {
-            name: self.text(),
+            name: self.stored_name(),
+            text: self.text(),
             value,
             default: self.default(),
             changed: last.map(|last| Moment(last.at_millis)),
@@ -283,7 +300,7 @@ impl Name {
             (Name::SessionLife, _) => request.session_life_millis = Some(millis(value)?),
             (Name::VersionLife, _) => request.version_life_millis = Some(millis(value)?),
             (Name::Copies, count) => {
-                request.voter_count = Some(count.parse().or(Err("a region has 1, 3, 5 or 7 copies"))?)
+                request.voter_count = Some(count.parse().or(Err("a region has 1, 3, 5 or 7 replicas"))?)
             }
             (Name::BalanceBy, kinds) => request.balance_by = Some(balancing(kinds)?),
             (Name::ScrubEvery, _) => request.scrub_every_millis = Some(millis_or_never(value)?),
@@ -294,7 +311,7 @@ impl Name {
 
 /// Returns the value of each setting.
 pub(crate) fn values(row: &SettingsRow) -> BTreeMap<String, String> {
-    Name::ALL.map(|name| (name.text().to_owned(), name.line(row).value)).into()
+    Name::ALL.map(|name| (name.stored_name().to_owned(), name.line(row).value)).into()
 }
 
 fn kinds_of(row: &SettingsRow) -> String {
@@ -312,9 +329,12 @@ fn kinds_of(row: &SettingsRow) -> String {
 /// Reads kinds of balancing, and puts them in order.
 fn balancing(value: &str) -> std::result::Result<Balancing, String> {
     let (value, all) = (value.to_lowercase(), Balance::ALL.map(Balance::name));
-    let named: Vec<_> = if value == "all" { all.into() } else { input::items(&value).collect() };
+    let items =
+        input::items(&value).map(|name| if name == "replicas" { Balance::Copies.name() } else { name });
+    let named: Vec<_> = if value == "all" { all.into() } else { items.collect() };
     if value != "none" && (named.is_empty() || !named.iter().all(|name| all.contains(name))) {
-        return Err(format!("it is not `all`, `none` or a list of {}", all.join(", ")));
+        let kinds = all.join(", ").replace(Balance::Copies.name(), "replicas");
+        return Err(format!("it is not `all`, `none` or a list of {kinds}"));
     }
     Ok(Balancing { kinds: all.into_iter().filter(|name| named.contains(name)).map(str::to_owned).collect() })
 }
@@ -323,9 +343,9 @@ fn balancing(value: &str) -> std::result::Result<Balancing, String> {
 fn warning(request: &ChangeSettings, status: &ClusterStatusResponse) -> String {
     let store_count = status.stores.len() as u64;
     match request.voter_count.map(u64::from) {
-        Some(1) => "\nWarning: with one copy, the loss of any disk loses data.".to_owned(),
+        Some(1) => "\nWarning: with one replica, the loss of any disk loses data.".to_owned(),
         Some(count) if count > store_count => format!(
-            "\nWarning: the cluster has {} for {count} copies. Regions have fewer copies until {} more join.",
+            "\nWarning: the cluster has {} for {count} replicas. Regions have fewer replicas until {} more join.",
             units::counted(store_count, "store"),
             count - store_count
         ),
@@ -349,6 +369,22 @@ fn millis(value: &str) -> std::result::Result<u64, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// Stores of every version know only the name `copies`.
+    #[test]
+    fn replicas_is_sent_and_stored_as_copies() {
+        for word in ["replicas", "copies"] {
+            assert_eq!(<Name as clap::ValueEnum>::from_str(word, false), Ok(Name::Copies));
+            assert_eq!(balancing(&format!("load,{word}")).unwrap().kinds, ["copies", "load"]);
+        }
+        let mut row =
+            SettingsRow { voter_count: 5, changed: vec![Default::default()], ..SettingsRow::default() };
+        (row.changed[0].setting, row.changed[0].author) = ("copies".to_owned(), "ada".to_owned());
+        let line = Name::Copies.line(&row);
+        assert_eq!((line.text, line.by.as_deref()), ("replicas", Some("ada")));
+        assert_eq!(json!(line)["name"], "copies");
+        assert_eq!(values(&row)["copies"], "5");
+    }
 
     #[test]
     fn a_default_is_a_value_that_can_be_set() {

@@ -62,6 +62,7 @@ impl Pin {
 impl PinKind {
     pub const ALL: [PinKind; 3] = [PinKind::Split, PinKind::Copies, PinKind::Leader];
 
+    /// Returns the name in JSON. Messages use `Display`.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -74,7 +75,7 @@ impl PinKind {
 
 impl fmt::Display for PinKind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.name())
+        f.write_str(if *self == PinKind::Copies { "replicas" } else { self.name() })
     }
 }
 

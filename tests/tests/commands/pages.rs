@@ -96,7 +96,7 @@ async fn the_manual_shows_the_status_and_explains_each_column() -> Result<()> {
         let problems = cluster.json("status", 0).await?["problems"].take();
         let is_shortage = |code| ["processor", "slow-disk", "slow-store"].contains(&code);
         ensure!(items(&problems).iter().all(|it| it["code"].as_str().is_some_and(is_shortage)), "{problems}");
-        let status = status.trim_end_matches("  sheaf check\n");
+        let status = status.trim_end_matches("Next: sheaf check\n");
         ensure!(shape(status) == shape(block(&page, "text")?), "{status}");
         Ok(())
     })
@@ -121,14 +121,20 @@ async fn the_documentation_has_every_setting_with_its_default_and_range() -> Res
     let (listed, help) = (cluster.json("setting list", 0).await?, succeed("setting set --help").await?);
     let mut rows = vec!["| setting | default | meaning and range |\n| --- | --- | --- |".to_owned()];
     for setting in listed["settings"].as_array().context("settings")? {
-        let name = setting["name"].as_str().context("a name")?;
+        let stored_name = setting["name"].as_str().context("a name")?;
+        let name = if stored_name == "copies" { "replicas" } else { stored_name };
         let default = setting["default"].as_str().context("a default")?;
         ensure!(setting["value"] == default, "{setting}");
         let meaning = help.lines().find_map(|line| line.trim().strip_prefix(&format!("- {name}:")));
         let meaning = meaning.context("a help")?.trim();
         rows.push(format!("| `{name}` | `{default}` | {meaning}. |"));
+        if name != stored_name {
+            rows.push(format!(
+                "| `{stored_name}` | `{default}` | An alias of `{name}`, and its name in JSON. |"
+            ));
+        }
 
-        if meaning.starts_with("The time") {
+        if meaning.contains(", from ") {
             let range = meaning.split_once(", from ").and_then(|(_, rest)| rest.split([',', '.']).next());
             let (min, max) = range.and_then(|range| range.split_once(" to ")).context("a range")?;
             for (bound, factor, code) in [(min, 0.99, 5), (min, 1.0, 0), (max, 1.0, 0), (max, 1.01, 5)] {

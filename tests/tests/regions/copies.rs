@@ -27,14 +27,14 @@ async fn five_copies_outlive_two_stores_and_become_three_again() -> Result<()> {
     cluster.set_balancing(false).await?;
     let load = Load::over(cluster.client().await?, 4, keys.clone());
 
-    let even = cluster.sheaf("setting set copies 4 --yes", 5).await?.error;
+    let even = cluster.sheaf("setting set replicas 4 --yes", 5).await?.error;
     ensure!(even.contains("an even number survives no more failures"), "{even}");
     let many = cluster.sheaf("setting set copies 7 --yes", 0).await?.error;
     ensure!(many.contains("Warning: the cluster has"), "{many}");
     cluster.whole(5).await?;
     ensure!(cluster.json("status", 0).await?["verdict"] == "degraded");
 
-    cluster.sheaf("setting set copies 5 --yes", 0).await?;
+    cluster.sheaf("setting set replicas 5 --yes", 0).await?;
     [0, 1].into_iter().try_for_each(|at| cluster.kill(at))?;
     let client = cluster.client().await?;
     client.batch_put(keys.iter().map(|key| (format!("{key}+"), "written"))).await?;
@@ -42,7 +42,7 @@ async fn five_copies_outlive_two_stores_and_become_three_again() -> Result<()> {
     [0, 1].into_iter().try_for_each(|at| cluster.spawn(at))?;
     cluster.whole(5).await?;
 
-    cluster.sheaf("setting unset copies --yes", 0).await?;
+    cluster.sheaf("setting unset replicas --yes", 0).await?;
     await_copies(&cluster, 3).await?;
     let (region, _) = cluster.region(2).await?;
     let spare = (1..=5).find(|id| region.peers.iter().all(|peer| peer.store_id != *id)).unwrap_or_default();
@@ -51,6 +51,6 @@ async fn five_copies_outlive_two_stores_and_become_three_again() -> Result<()> {
         ensure!(cluster.region(2).await?.0.peers.len() == count);
     }
     let operations = cluster.json("op list --ended", 0).await?.to_string();
-    ensure!(operations.contains("it has 5 copies, and should have 3"), "{operations}");
+    ensure!(operations.contains("it has 5 replicas, and should have 3"), "{operations}");
     load.finish().await.map(drop)
 }

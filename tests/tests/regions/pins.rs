@@ -52,12 +52,12 @@ async fn orders_outlast_balancing_merges_and_a_restart_but_not_a_drain() -> Resu
     await_text(
         &cluster,
         "region show 2",
-        "Pinned: the copies on stores 2, 3 and 4, until `sheaf region unpin 2`",
+        "Pinned: the replicas on stores 2, 3 and 4, until `sheaf region unpin 2`",
     )
     .await?;
 
     order(&cluster, "store drain 4").await?;
-    for kind in ["copies", "leader"] {
+    for kind in ["replicas", "leader"] {
         await_text(&cluster, "events", &format!("cannot keep its pinned {kind}: store 4 is being drained"))
             .await?;
     }
@@ -69,14 +69,17 @@ async fn orders_outlast_balancing_merges_and_a_restart_but_not_a_drain() -> Resu
 async fn a_repair_overrules_a_pin_and_says_why() -> Result<()> {
     let mut cluster = Cluster::start(Options::default()).await?;
     cluster.settle(3).await?;
-    order(&cluster, "region pin 2 --only copies").await?;
+    order(&cluster, "region pin 2 --only replicas").await?;
     order(&cluster, "setting set replace_after 10s").await?;
     cluster.add_store()?;
     cluster.kill(cluster.find_store(3).await?)?;
-    await_text(&cluster, "region show 2", "Pinned: the copies on stores 1, 2 and 4").await?;
+    await_text(&cluster, "region show 2", "Pinned: the replicas on stores 1, 2 and 4").await?;
     // The exit code says that the events of the dead store are missing.
     let events = cluster.sheaf("events", 6).await?.output;
-    ensure!(events.contains("region 2 cannot keep its pinned copies: store 3 has been silent"), "{events}");
+    ensure!(
+        events.contains("region 2 cannot keep its pinned replicas: store 3 has been unresponsive"),
+        "{events}"
+    );
     Ok(())
 }
 
@@ -105,8 +108,7 @@ async fn the_rules_of_zones_refuse_and_overrule_pins() -> Result<()> {
 
     order(&cluster, &format!("region lead 2 --on {a} --pin")).await?;
     order(&cluster, "setting set leader_zones b").await?;
-    await_text(&cluster, "events", &format!("pinned leader: store {a} is in no zone that should lead"))
-        .await?;
+    await_text(&cluster, "events", &format!("pinned leader: store {a} is not in leader_zones")).await?;
     order(&cluster, "setting unset leader_zones").await?;
     await_text(&cluster, "region show 2", &format!("led by store {a}")).await
 }

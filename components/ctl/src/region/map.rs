@@ -16,14 +16,14 @@ use crate::{
     units,
 };
 
-/// The states of copies, each with its word and its sign in a terminal.
-const STATES: [(CopyState, &str, char); 6] = [
-    (CopyState::Sound, "sound", '='),
-    (CopyState::Copying, "copying", '>'),
-    (CopyState::FewCopies, "few-copies", '~'),
-    (CopyState::Faulty, "faulty", '?'),
-    (CopyState::Unavailable, "unavailable", '!'),
-    (CopyState::Down, "down", 'x'),
+/// The states of copies, each with its word in JSON, and its sign and legend in a terminal.
+const STATES: [(CopyState, &str, char, &str); 6] = [
+    (CopyState::Sound, "sound", '=', "healthy"),
+    (CopyState::Copying, "copying", '>', "copying"),
+    (CopyState::FewCopies, "few-copies", '~', "under-replicated"),
+    (CopyState::Faulty, "faulty", '?', "faulty"),
+    (CopyState::Unavailable, "unavailable", '!', "unavailable"),
+    (CopyState::Down, "down", 'x', "down"),
 ];
 
 /// The flags of `region map`.
@@ -40,10 +40,10 @@ pub struct Args {
 /// The flags of the axis of keys.
 #[derive(Clone, Copy, clap::Args)]
 pub(crate) struct Axis {
-    /// The number of columns, at most. If there are more regions, neighbours share a column.
+    /// Maximum number of columns. If there are more regions, neighbours share a column.
     #[arg(long, value_name = "N", default_value_t = 64, value_parser = clap::value_parser!(u32).range(1..=1024))]
     pub(crate) width: u32,
-    /// The form of keys.
+    /// The format of keys.
     #[arg(long, value_enum, default_value_t)]
     pub(crate) key_format: KeyFormat,
 }
@@ -88,14 +88,14 @@ pub(crate) fn answer(status: &ClusterStatusResponse, axis: Axis) -> Answer {
         let signs: String = cells(store.id).map(|cell| cell.map_or('.', |cell| state_of(cell).1)).collect();
         [Cell::id(store.id), store.zone.clone().into(), signs.into()]
     });
-    let legend = STATES.map(|(_, word, sign)| format!("{sign} {word}")).join("  ");
+    let legend = STATES.map(|(_, _, sign, text)| format!("{sign} {text}")).join("  ");
     let links = broken_links(status).first().map(|_| {
         let id = status.answered_by_store_id;
         format!("Links are broken, and this is the view of store {id}. To ask all stores: sheaf region list")
     });
     Answer::new("sheaf.region.map/v1", data, summary(status))
-        .table("stores", Table::new([Left("STORE"), Left("ZONE"), Left("COPIES")], lines))
-        .foot([format!("The worst copy of each column: {legend}  . none")])
+        .table("stores", Table::new([Left("STORE"), Left("ZONE"), Left("REPLICAS")], lines))
+        .foot([format!("The worst replica of each column: {legend}  . none")])
         .lacking(links)
         .dated(status)
         .code_if(status.has_only_own_regions, Code::Partial)
@@ -143,5 +143,5 @@ fn cell_json(cell: &MapCell) -> Value {
 /// Returns the word and the sign of a cell. The state of a later version must not look sound.
 fn state_of(cell: &MapCell) -> (&'static str, char) {
     let known = STATES.iter().find(|(state, ..)| *state == cell.state());
-    known.map_or(("faulty", '?'), |(_, word, sign)| (word, *sign))
+    known.map_or(("faulty", '?'), |(_, word, sign, _)| (word, *sign))
 }

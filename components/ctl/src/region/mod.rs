@@ -16,6 +16,7 @@ use self::pins::Pinning;
 use crate::{
     Code, Result,
     change::Changing,
+    explain::{ALIASES, code_of},
     key_format::{KeyFormat, RangeArgs},
     output::{Format, Reading},
     wait::WaitFlags,
@@ -23,13 +24,13 @@ use crate::{
 
 /// The help for each value of `--problem`. Stores report all but the last one.
 const PROBLEMS: [(&str, &str); 8] = [
-    ("no-majority", "Most copies are on stores that are down: it can be neither read nor written"),
-    ("no-writes", "Its leader or most of its copies take no writes"),
-    ("no-leader", "No copy leads it now"),
-    ("no-reads", "The store of its leader has damaged data, or its reads hang"),
-    ("damaged", "A copy is damaged, or its copies differ"),
-    ("few-copies", "It has fewer copies than wanted that are up to date, on live stores without a fault"),
-    ("behind", "A copy is not up to date yet"),
+    ("no-majority", "Most replicas are on stores that are down: it can be neither read nor written"),
+    ("no-writes", "Its leader or most of its replicas accept no writes"),
+    ("no-leader", "It has no leader"),
+    ("no-reads", "The store of its leader has corrupt data, or its reads hang"),
+    ("damaged", "A replica is corrupt, or the replicas differ"),
+    ("few-copies", "It is under-replicated: too few replicas are up to date and on healthy stores"),
+    ("behind", "A replica is not up to date yet"),
     ("large", "It has more than twice the size at which regions are split"),
 ];
 
@@ -40,7 +41,7 @@ struct ProblemWord(String);
 /// The verbs of a region.
 #[derive(clap::Subcommand)]
 pub enum Verb {
-    /// List regions with their size, copies, leader and problems.
+    /// List regions with their size, replicas, leader and problems.
     #[command(
         after_help = "Example: sheaf region list\nExample: sheaf region list --problem no-majority,few-copies"
     )]
@@ -48,30 +49,30 @@ pub enum Verb {
     /// List the regions with the most load during the last five seconds.
     #[command(after_help = "Example: sheaf region top --by writes --limit 3")]
     Top {
-        /// The amount by which regions are ranked.
+        /// The metric by which regions are ranked.
         #[arg(long, value_enum, default_value_t = top::Measure::Writes)]
         by: top::Measure,
-        /// The number of regions, at most.
+        /// Maximum number of regions.
         #[arg(long, value_name = "N", default_value_t = 10)]
         limit: usize,
-        /// The form of keys.
+        /// The format of keys.
         #[arg(long, value_enum, default_value_t)]
         key_format: KeyFormat,
         #[command(flatten)]
         reading: Reading,
     },
-    /// Draw the state of all copies, by keys and stores.
+    /// Draw the state of all replicas, by keys and stores.
     #[command(after_help = "Example: sheaf region map\nExample: sheaf region map --prefix user/ --width 40")]
     Map(map::Args),
     /// Draw the load by keys and time.
     #[command(after_help = "Example: sheaf region heat --since 1h --by reads")]
     Heat(heat::Args),
-    /// Show one region and its copies.
+    /// Show one region and its replicas.
     #[command(after_help = "Example: sheaf region show 2")]
     Show {
         #[command(flatten)]
         region: Id,
-        /// The form of keys.
+        /// The format of keys.
         #[arg(long, value_enum, default_value_t)]
         key_format: KeyFormat,
         #[command(flatten)]
@@ -82,30 +83,30 @@ pub enum Verb {
     Find {
         /// The key.
         key: String,
-        /// The form of keys.
+        /// The format of keys.
         #[arg(long, value_enum, default_value_t)]
         key_format: KeyFormat,
         #[command(flatten)]
         reading: Reading,
     },
-    /// Split a region at a key, into parts, or else at the middle of its bytes.
+    /// Split a region at a key, into parts, or by default in half by size.
     #[command(
         after_help = "Example: sheaf region split --at user/5 --yes\nExample: sheaf region split 2 --parts 4 --yes"
     )]
     Split(Split),
-    /// Make one region of two neighbours. The left one remains, on the stores of the larger one.
+    /// Merge two adjacent regions. The left one remains, on the stores of the larger one.
     #[command(after_help = "Example: sheaf region merge 2 --yes")]
     Merge(Merge),
-    /// Move the copy of a region from one store to another.
+    /// Move a replica of a region from one store to another.
     #[command(after_help = "Example: sheaf region move 2 --from 1 --to 4 --yes")]
     Move(Move),
-    /// Give a region a further copy.
+    /// Add a replica to a region.
     #[command(after_help = "Example: sheaf region add-peer 2 --on 1 --yes")]
     AddPeer(Peer),
-    /// Take a copy from a region.
+    /// Remove a replica from a region.
     #[command(after_help = "Example: sheaf region remove-peer 2 --on 1 --yes")]
     RemovePeer(Peer),
-    /// Compare the copies of a region now.
+    /// Compare the replicas of a region now.
     #[command(after_help = "Example: sheaf region verify 2")]
     Verify {
         #[command(flatten)]
@@ -113,7 +114,7 @@ pub enum Verb {
         #[command(flatten)]
         reading: Reading,
     },
-    /// Write the data of a region to disk now, and drop its log, on each of its stores.
+    /// Flush a region's data and truncate its Raft log, on each of its stores.
     #[command(after_help = "Example: sheaf region compact 2 --yes")]
     Compact {
         #[command(flatten)]
@@ -121,16 +122,16 @@ pub enum Verb {
         #[command(flatten)]
         changing: Changing,
     },
-    /// Let the copy on another store lead a region.
+    /// Transfer the leadership of a region to another store.
     #[command(after_help = "Example: sheaf region lead 2 --on 3 --yes")]
     Lead(Lead),
-    /// Keep a region as it is, until it is released.
+    /// Pin a region's boundary, replicas and leader, so that placement leaves them alone.
     #[command(after_help = "Example: sheaf region pin 2 --only leader --yes")]
     Pin(pins::Choice),
-    /// List the orders that placement does not undo.
+    /// List pins: manual splits and placements that balancing does not undo.
     #[command(after_help = "Example: sheaf region pins")]
     Pins {
-        /// The form of keys.
+        /// The format of keys.
         #[arg(long, value_enum, default_value_t)]
         key_format: KeyFormat,
         #[command(flatten)]
@@ -147,12 +148,12 @@ pub struct List {
     /// Only regions with one of these problems.
     #[arg(long, value_parser = input::Item(problem_parser()), value_delimiter = ',')]
     problem: Vec<Option<ProblemWord>>,
-    /// Only regions with a copy on this store.
+    /// Only regions with a replica on this store.
     #[arg(long, value_name = "ID")]
     store: Option<u64>,
     #[command(flatten)]
     range: RangeArgs,
-    /// The form of keys.
+    /// The format of keys.
     #[arg(long, value_enum, default_value_t)]
     key_format: KeyFormat,
     #[command(flatten)]
@@ -173,10 +174,10 @@ pub struct Split {
     parts: Option<u32>,
     #[command(flatten)]
     pinning: Pinning,
-    /// The form of the answer.
+    /// The output format.
     #[arg(short, long, value_enum, default_value_t = Format::Table)]
     output: Format,
-    /// The form of keys.
+    /// The format of keys.
     #[arg(long, value_enum, default_value_t)]
     key_format: KeyFormat,
     #[command(flatten)]
@@ -204,10 +205,10 @@ pub struct Merge {
 pub struct Move {
     #[command(flatten)]
     region: Id,
-    /// The store that has the copy.
+    /// The store that has the replica.
     #[arg(long, value_name = "STORE")]
     from: u64,
-    /// The store that gets it.
+    /// The destination store.
     #[arg(long, value_name = "STORE")]
     to: u64,
     #[command(flatten)]
@@ -224,7 +225,7 @@ pub struct Move {
 pub struct Peer {
     #[command(flatten)]
     region: Id,
-    /// The store of the copy.
+    /// The store of the replica.
     #[arg(long, value_name = "STORE")]
     on: u64,
     #[command(flatten)]
@@ -241,7 +242,7 @@ pub struct Peer {
 pub struct Lead {
     #[command(flatten)]
     region: Id,
-    /// The store that is to lead it.
+    /// The store of the new leader.
     #[arg(long, value_name = "STORE")]
     on: u64,
     #[command(flatten)]
@@ -297,13 +298,25 @@ pub(crate) async fn run(verb: Verb) -> Result<Code> {
 }
 
 fn problem_parser() -> impl TypedValueParser<Value = ProblemWord> {
-    PossibleValuesParser::new(PROBLEMS.map(|(word, help)| PossibleValue::new(word).help(help)))
-        .map(ProblemWord)
+    let values = PROBLEMS.map(|(word, help)| {
+        let aliases = ALIASES.into_iter().filter(|(_, code)| *code == word).map(|(alias, _)| alias);
+        PossibleValue::new(word).help(help).aliases(aliases)
+    });
+    PossibleValuesParser::new(values).map(|word| ProblemWord(code_of(&word).to_owned()))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_flag_and_explain_take_the_usual_word_for_a_problem() {
+        for (word, code) in [("few-replicas", "few-copies"), ("corrupt", "damaged"), ("damaged", "damaged")] {
+            let parsed = problem_parser().parse_ref(&clap::Command::new("list"), None, word.as_ref());
+            assert_eq!(parsed.unwrap().0, code);
+            assert!(crate::explain::explain(word).is_ok(), "{word}");
+        }
+    }
 
     #[test]
     fn the_flag_takes_every_problem_that_stores_report() {

@@ -29,10 +29,10 @@ use crate::{
 /// Flags of every order that leaves a pin.
 #[derive(Clone, Copy, Debug, clap::Args)]
 pub(super) struct Pinning {
-    /// Keep the result until `sheaf region unpin`, and not only for an hour.
+    /// Pin the result until `sheaf region unpin`, instead of for an hour.
     #[arg(long)]
     pin: bool,
-    /// Keep the result for this time. With 0s, balancing may undo it at once.
+    /// Pin the result for this time. With 0s, balancing may undo it at once.
     #[arg(long, value_name = "DURATION", value_parser = input::duration, conflicts_with = "pin")]
     pin_for: Option<Duration>,
 }
@@ -53,7 +53,8 @@ pub struct Choice {
 enum Kind {
     /// The region is not merged with its left neighbour.
     Split,
-    /// Its copies stay on their stores.
+    /// Its replicas stay on their stores.
+    #[value(name = "replicas", alias = "copies")]
     Copies,
     /// Its leader stays, and returns after a restart.
     Leader,
@@ -65,6 +66,9 @@ pub(super) struct Line {
     region: u64,
     pub(super) start_key: String,
     kind: &'static str,
+    /// The kind in a table or a sentence.
+    #[serde(skip)]
+    noun: String,
     /// Those of the copies, or of the leader. A split has none.
     stores: Vec<u64>,
     /// Absent: until it is released.
@@ -86,16 +90,16 @@ impl Pinning {
         let has_pins = checked_version(context, self.time()).await?.has(Feature::Pins);
         Ok(match self.time() {
             time if time == PinTime::NONE || !has_pins => {
-                "\nNo pin holds this, so placement may undo it.".to_owned()
+                "\nThe result will not be pinned, so placement may undo it.".to_owned()
             }
             PinTime::Default => {
                 format!(
-                    "\nThis holds for {}, unless a repair, a drain or a zone's rule is against it. To keep it: --pin",
+                    "\nThe result will be pinned for {}; repairs, drains and zone rules override the pin. To make it permanent: --pin",
                     units::exactly(PinTime::USUAL)
                 )
             }
-            PinTime::For(time) => format!("\nThis holds for {}.", units::exactly(time)),
-            PinTime::UntilReleased => "\nThis holds until `sheaf region unpin`.".to_owned(),
+            PinTime::For(time) => format!("\nThe result will be pinned for {}.", units::exactly(time)),
+            PinTime::UntilReleased => "\nThe result will be pinned until `sheaf region unpin`.".to_owned(),
         })
     }
 }
@@ -115,21 +119,25 @@ pub(super) async fn change(Choice { region, only, changing }: &Choice, is_pinned
         Kind::Leader => PinKind::Leader,
     });
     let present = lines(&context.region(region_id).await?.view, KeyFormat::Text);
-    let chosen = PinKind::ALL.into_iter().filter(|it| kind.is_none_or(|kind| kind == *it)).map(PinKind::name);
+    let chosen = PinKind::ALL
+        .into_iter()
+        .filter(|it| kind.is_none_or(|kind| kind == *it))
+        .map(|kind| kind.to_string());
     let names: Vec<_> =
-        chosen.filter(|name| is_pinned || present.iter().any(|pin| pin.kind == *name)).collect();
-    let subject = match names.is_empty() {
-        true => format!("nothing: region {region_id} has no such pin. `sheaf region pins` lists them"),
-        false => format!("the {} of region {region_id}", names.join(" and the ")),
+        chosen.filter(|name| is_pinned || present.iter().any(|pin| pin.noun == *name)).collect();
+    let subject = match names.split_last() {
+        None => format!("nothing: region {region_id} has no such pin. `sheaf region pins` lists them"),
+        Some((only, [])) => format!("the {only} of region {region_id}"),
+        Some((last, others)) => format!("the {} and {last} of region {region_id}", others.join(", ")),
     };
     let (time, verb, consequences, done) = match is_pinned {
         true => (
             PinTime::UntilReleased,
             "pin",
-            format!("Placement keeps {subject} until `sheaf region unpin`"),
+            format!("Placement will keep {subject} until `sheaf region unpin`"),
             "Pinned",
         ),
-        false => (PinTime::NONE, "release", format!("This releases {subject}"), "Released"),
+        false => (PinTime::NONE, "unpin", format!("This will unpin {subject}"), "Unpinned"),
     };
     let action = format!("{verb} region {region_id}");
     let request = wire::PinRegions {
@@ -159,9 +167,9 @@ pub(crate) async fn list(context: &Context, format: KeyFormat) -> Result<Answer>
         [
             Cell::id(pin.region),
             quoted(&pin.start_key),
-            pin.kind.into(),
+            pin.noun.clone().into(),
             pin.stores.iter().map(u64::to_string).collect::<Vec<_>>().join(",").into(),
-            pin.until.map_or_else(|| Cell::new(u64::MAX, "released".to_owned()), Cell::moment),
+            pin.until.map_or_else(|| Cell::new(u64::MAX, "forever".to_owned()), Cell::moment),
             pin.by.clone().into(),
         ]
     };
@@ -172,7 +180,7 @@ pub(crate) async fn list(context: &Context, format: KeyFormat) -> Result<Answer>
         .dated(&status)
         .code_if(status.has_only_own_regions || status.is_from_memory, Code::Partial)
         .foot(status.is_from_memory.then(|| "Pins may be missing: only placement knows all.".to_owned()))
-        .foot(pins.first().map(|pin| format!("To release a region: sheaf region unpin {}", pin.region))))
+        .foot(pins.first().map(|pin| format!("To unpin a region: sheaf region unpin {}", pin.region))))
 }
 
 pub(super) fn lines(view: &RegionView, format: KeyFormat) -> Vec<Line> {
@@ -185,6 +193,7 @@ pub(super) fn lines(view: &RegionView, format: KeyFormat) -> Vec<Line> {
             region: region.id,
             start_key: format.show(&region.range.unwrap_or_default().start_key),
             kind: pin.kind.name(),
+            noun: pin.kind.to_string(),
             stores,
             until: pin.until.map(|until| Moment(until.0)),
             by: pin.author,
@@ -196,7 +205,7 @@ pub(super) fn lines(view: &RegionView, format: KeyFormat) -> Vec<Line> {
 /// Returns a further line of an order's consequences for each pin of this store, which the order ends.
 pub(super) fn losses(view: &RegionView, store_id: u64) -> String {
     let lost = lines(view, KeyFormat::Text).into_iter().filter(|pin| pin.stores.contains(&store_id));
-    lost.map(|pin| format!("\nThis goes against a pin: {}.", pin.text())).collect()
+    lost.map(|pin| format!("\nThis overrides a pin: {}.", pin.text())).collect()
 }
 
 impl Line {
@@ -209,6 +218,6 @@ impl Line {
         let until = self
             .until
             .map_or_else(|| format!("`sheaf region unpin {}`", self.region), |until| until.to_string());
-        format!("the {} {place}, until {until}", self.kind)
+        format!("the {} {place}, until {until}", self.noun)
     }
 }

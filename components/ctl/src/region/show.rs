@@ -83,7 +83,7 @@ pub(super) async fn list(context: &Context, args: &List) -> Result<Answer> {
         .dated(&status)
         .code_if(status.has_only_own_regions, Code::Partial)
         .foot(regions.first().map(|_| ESTIMATES))
-        .foot(troubled.map(|region| format!("To see the copies of one: sheaf region show {}", region.id))))
+        .foot(troubled.map(|region| format!("To see the replicas of one: sheaf region show {}", region.id))))
 }
 
 pub(crate) async fn find(context: &Context, key: &str, format: KeyFormat) -> Result<Answer> {
@@ -104,17 +104,17 @@ pub(crate) async fn show(context: &Context, found: &ListedRegion, format: KeyFor
         [
             Cell::new(copy.store, format!("store {}", copy.store)),
             if line.leader == Some(copy.store) { "leader" } else { copy.role }.into(),
-            format!("{}{}", copy.state, if copy.is_damaged { ", with a damaged copy" } else { "" }).into(),
+            format!("{}{}", copy.state, if copy.is_damaged { ", with a corrupt replica" } else { "" }).into(),
             copy.lag_entries.map(|lag| Cell::new(lag, units::counted(lag, "entry"))).into(),
         ]
     };
     let table = Table::new(
-        [Left("COPY ON"), Left("ROLE"), Left("STATE"), Right("BEHIND")],
+        [Left("REPLICA ON"), Left("ROLE"), Left("STATE"), Right("BEHIND")],
         line.copies.iter().map(row),
     );
     let problem =
         line.problems.first().map(|worst| format!("problem: {}\n  sheaf explain {worst}", line.explanation));
-    let verified = line.verified.map(|at| format!("All copies were equal at {at}."));
+    let verified = line.verified.map(|at| format!("All replicas were equal at {at}."));
     Ok(Answer::new("sheaf.region/v1", &line, head)
         .table("copies", table)
         .dated(&status)
@@ -135,7 +135,7 @@ fn table(lines: &[Line]) -> Table {
         Wide("TO"),
         Right("SIZE"),
         Right("KEYS"),
-        Left("COPIES"),
+        Left("REPLICAS"),
         Left("STORES"),
         Left("LEADER"),
         Right("VERIFIED"),

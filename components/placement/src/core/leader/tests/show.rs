@@ -104,7 +104,7 @@ impl Cluster {
                 || "ever".to_owned(),
                 |until| format!("{}s", until.0.saturating_sub(self.bench.now.wall.0) / 1_000),
             );
-            format!("region {id}: {}{store} for {left}", pin.kind)
+            format!("region {id}: {}{store} for {left}", pin.kind.name())
         };
         let lines: Vec<_> =
             routes.iter().flat_map(|it| it.pins.iter().map(|pin| show(it.region.id, pin))).collect();
