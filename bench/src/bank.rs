@@ -158,7 +158,7 @@ impl Account {
         if later.balance != self.balance {
             Some(format!("the balances sum to {}, and at first to {}", later.balance, self.balance))
         } else if found_count < acknowledged_count {
-            Some(format!("the accounts know of {found_count} of {acknowledged_count} acknowledged transfers"))
+            Some(format!("the accounts reflect {found_count} of {acknowledged_count} acknowledged transfers"))
         } else {
             None
         }

@@ -179,7 +179,7 @@ async fn connect(description: &Description, seeds: &[String], credentials: &Cred
         let Some(other) = other else { return look(description, seeds, credentials).await.map(Ok) };
         let failure =
             Failure::new(Code::Usage, format!("{other} answers at {}, not {}", seeds[0], description.system));
-        Ok(Err(failure.hint(format!("say --system {}", other.word()))))
+        Ok(Err(failure.hint(format!("pass --system {}", other.word()))))
     };
     let mut connecting = pin!(poll_for(CLUSTER_WAIT_MAX, attempt));
     let connected = match timeout(SILENCE_REPORTED_AFTER, &mut connecting).await {

@@ -58,7 +58,7 @@ impl Document {
         let bytes = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes);
         let json: Value = serde_json::from_slice(bytes).map_err(|error| match error.is_eof() {
             true if bytes.trim_ascii().is_empty() => "it is empty".to_owned(),
-            true => format!("it is cut off after {}", ctl::counted(bytes.len() as u64, "byte")),
+            true => format!("it is truncated after {}", ctl::counted(bytes.len() as u64, "byte")),
             false if bytes.starts_with(&[0xff, 0xfe]) || bytes.starts_with(&[0xfe, 0xff]) => {
                 "it is UTF-16, and not UTF-8".to_owned()
             }
@@ -79,7 +79,7 @@ impl Document {
             }
             None => return Err("it has no schema".to_owned()),
         };
-        let document = document.map_err(|error| format!("it is damaged: {error}"))?;
+        let document = document.map_err(|error| format!("it is corrupt: {error}"))?;
         if document.runs().is_empty() { Err("it has no run".to_owned()) } else { Ok(document) }
     }
 }
@@ -173,7 +173,7 @@ mod tests {
         let json = json();
         assert!(
             (1..json.len())
-                .all(|len| Document::parse(&json.as_bytes()[..len]).unwrap_err().contains("cut off"))
+                .all(|len| Document::parse(&json.as_bytes()[..len]).unwrap_err().contains("truncated"))
         );
     }
 

@@ -104,7 +104,8 @@ pub(crate) async fn recognise(credentials: &Credentials, address: &str) -> Optio
 }
 
 async fn page(credentials: &Credentials, address: &str) -> Result<String> {
-    let page = timeout(SCRAPE_TIMEOUT, fetch(credentials, address)).await.context("it is silent")??;
+    let page =
+        timeout(SCRAPE_TIMEOUT, fetch(credentials, address)).await.context("it does not respond")??;
     Ok(String::from_utf8_lossy(&page).into_owned())
 }
 

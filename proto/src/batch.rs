@@ -45,7 +45,7 @@ pub struct Dropped {
 /// The reason why a message is no `BatchCommandsRequest`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Unreadable {
-    #[error("the message is no BatchCommandsRequest")]
+    #[error("the message is not a BatchCommandsRequest")]
     Malformed,
     #[error("{request_count} requests with {id_count} ids")]
     Unpaired { request_count: usize, id_count: usize },

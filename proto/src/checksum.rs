@@ -20,7 +20,7 @@ static IS_SENT: AtomicBool = AtomicBool::new(false);
 
 /// The error of a message that has changed on its way.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("a message was damaged on its way: its checksum is wrong or missing")]
+#[error("a message was corrupted in transit: its checksum is wrong or missing")]
 pub(crate) struct Damaged;
 
 /// Lets the requests of this process carry checksums, once its cluster has a version with them.

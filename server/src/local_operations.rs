@@ -88,8 +88,8 @@ impl LocalOperations {
         };
         let mut peers = last.region.iter().flat_map(|region| &region.peers);
         let need = match peers.any(|peer| peer.id != last.peer.id && peer.role != PeerRole::Learner) {
-            true => "waits for another copy that is up to date and fit to lead",
-            false => "has no other voting copy: add a store",
+            true => "waits for another replica that is up to date and fit to lead",
+            false => "has no other voting replica: add a store",
         };
         let left = led.len() as u64;
         let (moved, elapsed_millis) =

@@ -63,7 +63,7 @@ fn write(lines: &[Vec<u8>]) {
     // A report in a spool that is still full would be dropped too.
     if UNREPORTED_COUNT.load(Ordering::Relaxed) > 0 && SPOOL.as_ref().is_some_and(|spool| spool.is_empty()) {
         let count = UNREPORTED_COUNT.swap(0, Ordering::Relaxed);
-        tracing::warn!(count, "{count} log lines were dropped: standard error did not take them");
+        tracing::warn!(count, "{count} log lines were dropped: standard error was blocked");
     }
 }
 

@@ -284,7 +284,7 @@ impl State {
             let (cluster_id, there, wanted) =
                 (running.ident.cluster_id, running.key_mode.name(), key_mode.name());
             return Err(format!(
-                "cluster {cluster_id} was initialized before, with --keys {there}: this never changes, so there are no {wanted} keys"
+                "cluster {cluster_id} is already initialized, with --keys {there}: this never changes, so there are no {wanted} keys"
             ));
         }
         let cluster_id = answer.map(|(cluster_id, _)| cluster_id).or_else(|| Some(self.ident()?.cluster_id));

@@ -92,7 +92,7 @@ fn read_versions(snapshot: &dyn KvSnapshot, start_key: &[u8]) -> anyhow::Result<
     let rows = TxnRow::Newest.range(&KeyRange::new(encode_key(start_key), ""));
     read_rows(snapshot, &rows.start_key, &rows.end_key, |key, stored| {
         let (stored_key, _) = TxnRow::Newest.split(key);
-        let key = decode_key(stored_key).context("a row has no key of a client")?;
+        let key = decode_key(stored_key).context("a row has no user key")?;
         let Some(value) = Version::decode(Bytes::copy_from_slice(stored))?.value else { return Ok(None) };
         let value = value.read(stored_key, snapshot)?.context("the row of a large value is missing")?;
         Ok(Some(Pair { key, value, ttl_seconds: 0 }))
@@ -131,8 +131,7 @@ fn read_rows(
 
 /// Converts a row of the engine. Returns `None` if its value has expired.
 fn live_pair(key: &[u8], stored: &[u8], now: WallTime) -> anyhow::Result<Option<Pair>> {
-    let (key, stored) =
-        (keys::parse_user(key).context("a row has no key of a client")?, value::decode(stored)?);
+    let (key, stored) = (keys::parse_user(key).context("a row has no user key")?, value::decode(stored)?);
     let time = kv::RegionTime::new(now, now);
     if !time.is_live(&stored) {
         return Ok(None);

@@ -71,7 +71,7 @@ tests:
         eval_time: 20m
         exp_alerts:
           - exp_labels: { job: sheaf, cluster: down, severity: critical, code: no-majority }
-            exp_annotations: { summary: "No store of the cluster serves: sheaf explain no-majority" }
+            exp_annotations: { summary: "No store of the cluster is serving: sheaf explain no-majority" }
       - alertname: SheafTargetsMissing
         eval_time: 20m
         exp_alerts:
@@ -81,7 +81,7 @@ tests:
         eval_time: 20m
         exp_alerts:
           - exp_labels: { job: sheaf, instance: ill, severity: warning, code: down }
-            exp_annotations: { summary: "ill starts again and again: sheaf explain down" }
+            exp_annotations: { summary: "ill restarts repeatedly: sheaf explain down" }
       - alertname: SheafStoreDown
         eval_time: 20m
         exp_alerts:
@@ -101,7 +101,7 @@ tests:
         eval_time: 20m
         exp_alerts:
           - exp_labels: { job: sheaf, instance: ill, severity: warning, code: unfit }
-            exp_annotations: { summary: "ill leads nothing: sheaf explain unfit" }
+            exp_annotations: { summary: "ill is unfit to lead regions: sheaf explain unfit" }
       - alertname: SheafDiskNearlyFull
         eval_time: 20m
         exp_alerts:
@@ -116,7 +116,7 @@ tests:
         eval_time: 20m
         exp_alerts:
           - exp_labels: { job: sheaf, instance: ill, severity: warning, code: processor }
-            exp_annotations: { summary: "ill waits for processors: sheaf explain processor" }
+            exp_annotations: { summary: "ill is short of CPU: sheaf explain processor" }
       - alertname: SheafCertificateExpires
         eval_time: 20m
         exp_alerts:
@@ -126,22 +126,22 @@ tests:
         eval_time: 20m
         exp_alerts:
           - exp_labels: { job: sheaf, instance: ill, severity: warning }
-            exp_annotations: { summary: "ill runs, and does not serve: sheaf explain not-serving" }
+            exp_annotations: { summary: "ill is running but not serving: sheaf explain not-serving" }
       - alertname: SheafRegionsRefuseWrites
         eval_time: 20m
         exp_alerts:
           - exp_labels: { job: sheaf, instance: ill, severity: critical, code: no-writes }
-            exp_annotations: { summary: "ill has regions that take no writes: sheaf explain no-writes" }
+            exp_annotations: { summary: "ill has regions that accept no writes: sheaf explain no-writes" }
       - alertname: SheafFewCopies
         eval_time: 20m
         exp_alerts:
           - exp_labels: { job: sheaf, instance: ill, severity: warning, code: few-copies }
-            exp_annotations: { summary: "ill has regions with too few copies: sheaf explain few-copies" }
+            exp_annotations: { summary: "ill has regions with too few replicas: sheaf explain few-copies" }
       - alertname: SheafDataDamaged
         eval_time: 20m
         exp_alerts:
           - exp_labels: { job: sheaf, instance: ill, severity: warning, code: damaged }
-            exp_annotations: { summary: "ill has damaged data: sheaf explain damaged" }
+            exp_annotations: { summary: "ill has corrupt data: sheaf explain damaged" }
       - alertname: SheafStoreOverloaded
         eval_time: 20m
         exp_alerts:
@@ -161,17 +161,17 @@ tests:
         eval_time: 20m
         exp_alerts:
           - exp_labels: { job: sheaf, severity: warning, code: safe-point }
-            exp_annotations: { summary: "Old versions are not removed: sheaf explain safe-point" }
+            exp_annotations: { summary: "Old MVCC versions are not garbage-collected: sheaf explain safe-point" }
       - alertname: SheafContention
         eval_time: 20m
         exp_alerts:
           - exp_labels: { job: sheaf, instance: ill, severity: warning, code: contention }
-            exp_annotations: { summary: "ill has many transactions that meet one another: sheaf explain contention" }
+            exp_annotations: { summary: "ill has many transaction conflicts: sheaf explain contention" }
       - alertname: SheafCopiesDiffer
         eval_time: 20m
         exp_alerts:
           - exp_labels: { job: sheaf, severity: warning, code: damaged }
-            exp_annotations: { summary: "The copies of a region differ: sheaf explain damaged" }
+            exp_annotations: { summary: "The replicas of a region differ: sheaf explain damaged" }
       - alertname: SheafScrubOverdue
         eval_time: 20m
         exp_alerts:

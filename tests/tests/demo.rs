@@ -78,7 +78,7 @@ async fn a_demo_that_ends_by_itself_leaves_nothing_behind() -> Result<()> {
     let text = read_to(&mut demo, "removed all data").await?;
     ends_well(&mut demo).await?;
     for words in [
-        "first write on three copies after",
+        "first write on three replicas after",
         "writes/s",
         "the cluster answers at",
         "the console is at",
@@ -106,7 +106,7 @@ async fn clients_write_on_while_the_demo_breaks_its_stores() -> Result<()> {
     let folder = TempDir::new()?;
     let mut demo = demo(folder.path(), &["--kill-leader", "--pause", "2", "--load-seconds", "60"])?;
     let text =
-        read_to(&mut demo, "store 2 is frozen").await? + &read_to(&mut demo, "store 2 runs again").await?;
+        read_to(&mut demo, "store 2 is frozen").await? + &read_to(&mut demo, "store 2 has restarted").await?;
     assert!(text.contains("is killed; it was the leader"), "{text}");
     assert!(
         text.lines().filter(|line| line.contains("writes/s")).all(|line| line.ends_with("failed 0")),

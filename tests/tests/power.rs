@@ -151,7 +151,7 @@ async fn a_failed_fsync_stops_the_store_with_a_message() -> Result<()> {
     cluster.set_fsync(leader, Fsync::Fails).await?;
     assert_eq!(cluster.wait(leader)?.code(), Some(1));
     let log = cluster.log(leader);
-    for words in ["the store cannot go on", "Input/output error", "hint:", "keep this data directory"] {
+    for words in ["the store cannot continue", "Input/output error", "hint:", "keep this data directory"] {
         assert!(log.contains(words), "{words} is missing in {log}");
     }
     load.run_for(500).await?;

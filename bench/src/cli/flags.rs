@@ -48,7 +48,7 @@ pub(super) enum Verb {
     /// Write every key once, for later runs. It ignores --duration, --ops, --warmup and --dist.
     #[command(after_help = "Example: sheaf bench load --keys 10k")]
     Load(Options),
-    /// Run a workload that has a name. In a given cluster, those of YCSB use the keys that `load` has written.
+    /// Run a named workload. On an existing cluster, the YCSB workloads use the keys that `load` has written.
     #[command(
         after_help = "Example: sheaf bench run --workload e --keys 10k --warmup 1s --duration 3s\nExample: sheaf bench run --workload cas --spawn 3 --keys 100 --duration 10s --fault 'kill leader at 2s for 3s' --verify\nExample: sheaf bench run --workload bank --spawn 3 --keys 1k --duration 5s --verify"
     )]
@@ -59,7 +59,7 @@ pub(super) enum Verb {
         #[command(flatten)]
         options: Options,
     },
-    /// Find the highest rate that keeps a p99, or run a workload with each of some values of a setting.
+    /// Find the highest rate that meets a p99 target, or run a workload once for each value of a setting.
     #[command(
         mut_arg("duration", |flag| flag.default_value("10s")),
         after_help = "Example: sheaf bench sweep --spawn 3 --over concurrency --values 1,64 --warmup 1s --duration 3s --html sweep.html"
@@ -70,14 +70,14 @@ pub(super) enum Verb {
         #[command(flatten)]
         options: Options,
     },
-    /// Say whether two reports differ by more than their noise.
+    /// Check whether two reports differ by more than their noise.
     #[command(after_help = "Example: sheaf bench compare before.json after.json")]
     Compare {
         /// The report of the first run.
         before: PathBuf,
         /// The report of the second run.
         after: PathBuf,
-        /// The change of throughput between two single runs that counts as noise at least. Latencies get a multiple of it.
+        /// The noise floor for throughput when two single runs are compared. Latencies use a multiple of it.
         #[arg(long, value_name = "RATIO", default_value = "15%", value_parser = units::fraction)]
         noise_min: f64,
         /// Compare even if the loads differ.
@@ -86,7 +86,7 @@ pub(super) enum Verb {
         #[command(flatten)]
         output: ctl::Output,
     },
-    /// Print reports again, or lay them over one another in a page.
+    /// Print saved reports, or overlay them in an HTML page.
     #[command(after_help = "Example: sheaf bench report before.json after.json --html both.html")]
     Report {
         /// The files that --report has written.
@@ -100,7 +100,7 @@ pub(super) enum Verb {
     /// Delete the keys that runs have left in a cluster.
     #[command(after_help = "Example: sheaf bench clean --yes")]
     Clean {
-        /// The beginning of the keys.
+        /// The key prefix.
         #[arg(long, default_value = PREFIX, value_parser = clap::builder::NonEmptyStringValueParser::new())]
         prefix: String,
         #[command(flatten)]
@@ -116,10 +116,10 @@ pub(super) struct Sweeping {
     /// The setting to vary.
     #[arg(long, value_enum, ignore_case = true, default_value_t = Axis::Rate)]
     pub(super) over: Axis,
-    /// Its values. [default: a search from --rate or 1k on, or some usual values of another setting]
+    /// The values to try. [default: a search upwards from --rate or 1k, or typical values of another setting]
     #[arg(long, value_name = "N,…")]
     pub(super) values: Option<String>,
-    /// The p99 of the response time that a run must keep.
+    /// The p99 latency that a run must meet.
     #[arg(long, value_name = "DURATION", value_parser = input::duration)]
     pub(super) p99: Option<Duration>,
 }
@@ -141,10 +141,11 @@ pub(super) struct Options {
     /// Set a configuration key of the started stores.
     #[arg(long, value_name = "KEY=VALUE", requires = "spawn", conflicts_with = "endpoints")]
     pub(super) store_set: Vec<String>,
-    /// Let the started stores speak TLS.
+    /// Use TLS for the started stores.
     #[arg(long, requires = "spawn", conflicts_with = "endpoints")]
     pub(super) tls: bool,
-    /// Make each request a transaction: started stores get `init --keys txn`. In a given cluster of that kind every request is one.
+    /// Make each request a transaction: started stores get `init --keys txn`. An existing cluster of that kind always uses
+    /// transactions.
     #[arg(long)]
     pub(super) txn: bool,
     /// Connect with TLS and the certificates in this directory.
@@ -159,7 +160,7 @@ pub(super) struct Options {
     /// Measure this number of requests instead of a length of time.
     #[arg(long, value_name = "N", value_parser = units::count)]
     pub(super) ops: Option<u64>,
-    /// Length of the warm-up before the measurement. What ends in it is in no result.
+    /// Length of the warm-up before the measurement. Requests that finish during it are not counted.
     #[arg(long, default_value = "5s", value_parser = units::duration)]
     pub(super) warmup: Duration,
     /// Repeat the run N times, and report medians with their spread.
@@ -177,10 +178,10 @@ pub(super) struct Options {
     /// Number of different keys.
     #[arg(long, value_name = "N", default_value = "1M", value_parser = units::count)]
     pub(super) keys: u64,
-    /// The beginning of every key. [default: bench/, and none with --spawn]
+    /// The prefix of every key. [default: bench/, and none with --spawn]
     #[arg(long)]
     pub(super) prefix: Option<String>,
-    /// Length of each key behind its prefix.
+    /// Length of each key, excluding the prefix.
     #[arg(long, value_name = "BYTES", default_value = "16", value_parser = units::bytes)]
     pub(super) key_len: usize,
     /// Order of the keys: whether consecutive numbers get neighbouring keys. [default: hashed; ordered for a hotspot
@@ -193,13 +194,13 @@ pub(super) struct Options {
     /// The share of its size to which a value compresses, such as 0.5.
     #[arg(long, value_name = "RATIO", default_value = "1", value_parser = units::fraction)]
     pub(super) compress_ratio: f64,
-    /// Let values expire after this time, in whole seconds.
+    /// The TTL of values, in whole seconds.
     #[arg(long, value_name = "DURATION", value_parser = units::duration)]
     pub(super) ttl: Option<Duration>,
-    /// The keys of each batch put.
+    /// Number of keys in each batch put.
     #[arg(long, value_name = "N", default_value_t = 16, value_parser = clap::value_parser!(u16).range(1..=1_024))]
     pub(super) batch: u16,
-    /// The most keys of a scan.
+    /// Maximum number of keys in a scan.
     #[arg(long, value_name = "N", default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=100_000))]
     pub(super) scan_len: u32,
     /// Split the keyspace into N regions before the run, and wait until each store leads its share.
@@ -224,8 +225,8 @@ pub(super) struct Options {
     /// Do not write the keys before the run: they exist already.
     #[arg(long)]
     pub(super) no_preload: bool,
-    /// Peers that answer reads: the leader, the nearest one, or each in turn. The last two read in one session, which sees
-    /// its own writes and may miss newer ones of others.
+    /// The replicas that serve reads: the leader, the nearest one, or all, round-robin. The last two read in one session, which
+    /// sees its own writes and may miss newer writes of other clients.
     #[arg(long, value_enum, default_value_t = Replicas::Leader)]
     pub(super) replicas: Replicas,
     /// Number of streams to each store.
@@ -238,8 +239,9 @@ pub(super) struct Options {
     /// Retry puts that may already have been applied, although they have no sequence numbers.
     #[arg(long, requires = "no_sessions")]
     pub(super) retry_writes: bool,
-    /// Harm the started stores under load: 'kill leader at 10s for 5s', 'pause 2 at random', 'restart follower at 1min', 'split
-    /// every 5s', 'move at 9s', 'transfer at 9s' or 'random every 10s'. Times count from the end of the warm-up.
+    /// Inject a fault into the started stores under load: 'kill leader at 10s for 5s', 'pause 2 at random', 'restart follower
+    /// at 1min', 'split every 5s', 'move at 9s', 'transfer at 9s' or 'random every 10s'. Times count from the end of the
+    /// warm-up.
     #[arg(long)]
     pub(super) fault: Vec<Fault>,
     /// Read every written key back, and check that all answers are linearizable; audit the sums of a bank. A violation exits with code 13.
@@ -276,7 +278,7 @@ pub(super) struct Options {
     /// Show what would happen, and do nothing.
     #[arg(long)]
     pub(super) dry_run: bool,
-    /// Split a given cluster for `--regions` without a question. Needed where standard input is no terminal.
+    /// Split an existing cluster for `--regions` without confirmation. Required if standard input is not a terminal.
     #[arg(short, long, conflicts_with = "dry_run")]
     pub(super) yes: bool,
 }

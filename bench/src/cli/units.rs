@@ -31,7 +31,7 @@ pub(super) fn rate(text: &str) -> Result<f64, String> {
 /// Parses a fraction: `0.001`, or `0.1%`.
 pub(super) fn fraction(text: &str) -> Result<f64, String> {
     let (number, divisor) = text.trim().strip_suffix('%').map_or((text, 1.0), |number| (number, 100.0));
-    let number: f64 = number.trim().parse().map_err(|_| "it is no share such as 0.001 or 0.1%")?;
+    let number: f64 = number.trim().parse().map_err(|_| "it is not a share such as 0.001 or 0.1%")?;
     let fraction = number / divisor;
     if (0.0..=1.0).contains(&fraction) { Ok(fraction) } else { Err(format!("{text} is not between 0 and 1")) }
 }
@@ -44,7 +44,7 @@ pub(super) fn values(list: &str, are_sizes: bool) -> Result<Vec<u64>, String> {
         let value = value.map_err(|reason| format!("{text:?}: {reason}"))?;
         if value == 0 || values.contains(&value) {
             return Err(format!(
-                "{text:?} is zero, or there twice; commas separate the values, so write 2000 or 2k"
+                "{text:?} is zero or a duplicate; commas separate the values, so write 2000 or 2k"
             ));
         }
         values.push(value);

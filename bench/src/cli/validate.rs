@@ -107,11 +107,11 @@ impl Options {
         refuse([
             (
                 !self.fault.is_empty() && self.spawn.is_none(),
-                "--fault needs --spawn: a run harms only the stores that it has started",
+                "--fault needs --spawn: a run injects faults only into the stores that it has started",
             ),
             (
                 self.ttl.is_some_and(|ttl| ttl.is_zero() || ttl.subsec_nanos() > 0),
-                "--ttl takes whole seconds, from 1 on",
+                "--ttl takes whole seconds, at least 1",
             ),
             (is_other && self.txn, "transactions run only on Sheaf"),
             (self.txn && self.ttl.is_some(), "the keys of transactions have no --ttl"),
@@ -133,7 +133,7 @@ impl Options {
             ),
             (
                 self.verify && has_replicas,
-                "--verify needs --replicas leader: reads of other replicas may be old",
+                "--verify needs --replicas leader: reads of other replicas may be stale",
             ),
             (
                 self.verify && self.ttl.is_some(),
@@ -202,14 +202,14 @@ impl Options {
         refuse([
             (
                 is_search && p99.is_none(),
-                "name the p99 that a rate must keep, such as --p99 10ms, or the rates with --values",
+                "name the p99 that a rate must meet, such as --p99 10ms, or the rates with --values",
             ),
-            (p99.is_some_and(|p99| p99.is_zero()), "no run keeps a --p99 of zero"),
+            (p99.is_some_and(|p99| p99.is_zero()), "no run can meet a --p99 of zero"),
             (values.len() > SWEEP_POINTS_MAX, &format!("a sweep has at most {SWEEP_POINTS_MAX} values")),
             (*over == Axis::Concurrency && self.rate.is_some(), "a sweep of the concurrency has no --rate"),
             (
                 *over == Axis::Regions && self.spawn.is_none(),
-                "a sweep of regions needs --spawn: no run takes its splits back",
+                "a sweep of regions needs --spawn: splits are not undone between runs",
             ),
             (*over == Axis::Regions && self.no_split, "a sweep of regions has to split"),
         ])?;
@@ -223,7 +223,7 @@ impl Options {
         };
         let seeds = ctl::parse_addresses(&named)?;
         if seeds.is_empty() {
-            bail!(Failure::new(Code::Usage, "no cluster is named: use --addr, or start one with --spawn 3"));
+            bail!(Failure::new(Code::Usage, "no cluster is given: use --addr, or start one with --spawn 3"));
         }
         Ok(seeds)
     }

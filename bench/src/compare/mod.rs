@@ -51,7 +51,7 @@ pub(crate) fn compare(sides: &[Labelled; 2], noise_min: f64, is_forced: bool) ->
     if !of_load.is_empty() && !is_forced {
         let failure =
             Failure::new(Code::Refused, "the reports cannot be compared, because their loads differ");
-        let hint = "repeat one run with the other's flags, or say --force; `sheaf bench report` shows any runs together";
+        let hint = "repeat one run with the other's flags, or pass --force; `sheaf bench report` shows any runs together";
         return Err(failure.because(&std::io::Error::other(of_load.join("; "))).hint(hint));
     }
     let changes = [Figure::Throughput, Figure::P50, Figure::P99].map(|figure| {
@@ -96,7 +96,7 @@ const NOISE: &str = "within the noise";
 fn runs_of(side: &Labelled) -> ctl::Result<Vec<&Report>> {
     let runs = side.document.runs();
     let reason = if matches!(&side.document, Document::Sweep(sweep) if sweep.points.len() > 1) {
-        "it is a sweep, which `sheaf bench report` can lay over another one"
+        "it is a sweep, which `sheaf bench report` can overlay on another one"
     } else if runs.iter().any(|run| run.quantile(0.5).is_none_or(|p50| p50 * run.per_second() == 0.0)) {
         "no request has succeeded in it"
     } else if runs.len() == 1 && runs[0].measured_seconds().count() < 3 {

@@ -25,11 +25,9 @@ pub(super) fn log(documents: &[Labelled]) -> Result<Vec<u8>> {
         let tag = format!("run{number}");
         log.write_comment(&format!("{tag}: {}", input::escaped(label)))?;
         for second in run.series.iter().filter(|second| !second.is_warmup) {
-            let encoded = second
-                .histogram
-                .as_ref()
-                .with_context(|| format!("{label} has no histograms of its seconds"))?;
-            let histogram = decode(encoded).with_context(|| format!("a histogram of {label} is damaged"))?;
+            let encoded =
+                second.histogram.as_ref().with_context(|| format!("{label} has no per-second histograms"))?;
+            let histogram = decode(encoded).with_context(|| format!("a histogram of {label} is corrupt"))?;
             let [began, length] = [run.since_warmup(second.began_seconds()), second.length_seconds]
                 .map(|seconds| Duration::try_from_secs_f64(seconds).unwrap_or_default());
             log.write_histogram(&histogram, began, length, Tag::new(&tag).filter(|_| runs.len() > 1))?;

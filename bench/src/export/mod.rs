@@ -19,10 +19,10 @@ use crate::document::Labelled;
 /// Flags that name the files.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct Exports {
-    /// Write a page with charts, which needs no other file and no network.
+    /// Write a self-contained HTML page with charts.
     #[arg(long, value_name = "FILE")]
     html: Option<PathBuf>,
-    /// Write a picture of a sweep: throughput, and processor time and messages per request.
+    /// Write a chart of a sweep: throughput, and CPU time and messages per request.
     #[arg(long, value_name = "FILE")]
     pub(crate) svg: Option<PathBuf>,
     /// Write CSV with a row for each second.

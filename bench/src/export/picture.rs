@@ -10,7 +10,7 @@ const CHART_SIZE: (u32, u32) = (420, 300);
 
 pub(super) fn picture(documents: &[Labelled]) -> Result<Vec<u8>> {
     let sweeps: Vec<_> = documents.iter().filter_map(Labelled::sweep).collect();
-    ensure!(!sweeps.is_empty(), "a picture shows sweeps, and there is none");
+    ensure!(!sweeps.is_empty(), "--svg needs a sweep, and no report has one");
     let charts =
         plots::by_setting(&sweeps, 0).into_iter().map(|(.., chart)| Chart { size: CHART_SIZE, ..chart });
     let labels: Vec<_> = sweeps.iter().map(|(label, _)| label.to_string()).collect();

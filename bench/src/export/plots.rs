@@ -164,13 +164,13 @@ pub(super) fn by_setting(sweeps: &[(&str, &Sweep)], first_colour: usize) -> Vec<
     let messages = |point: &Point| Some((float(point.value?), median(point.messages_per_op)));
     let figures: [(_, _, _, Curve<'_>); 3] = [
         ("", "Throughput", RATE, ("successes", false, &rate)),
-        ("-cpu", "Processor time", CPU, ("CPU", false, &cpu)),
+        ("-cpu", "CPU time", CPU, ("CPU", false, &cpu)),
         ("-messages", "Messages", MESSAGES, ("messages", false, &messages)),
     ];
     let axes = [
         (Axis::Rate, "offered rate"),
         (Axis::Concurrency, "concurrency"),
-        (Axis::ValueSize, "bytes of a value"),
+        (Axis::ValueSize, "value size in bytes"),
         (Axis::Regions, "regions"),
     ];
     let mut charts = Vec::new();

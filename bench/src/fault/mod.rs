@@ -34,7 +34,7 @@ pub(crate) struct Fault {
 pub(crate) enum Action {
     Kill,
     Pause,
-    /// `SIGTERM`, and a new start as soon as the store has ended.
+    /// `SIGTERM`, and a restart as soon as the store has exited.
     Restart,
     Split,
     Move,

@@ -67,10 +67,10 @@ fn check(action: Action, system: System, store_count: usize) -> Result<Action, S
     match action {
         Action::Split if system == System::Etcd => Err("etcd has no regions".to_owned()),
         Action::Move | Action::Transfer if system != System::Sheaf => {
-            Err("only Sheaf takes this order".to_owned())
+            Err("only Sheaf supports this fault".to_owned())
         }
         Action::Move if store_count == voter_count(store_count) => {
-            Err(format!("a move needs a store without a copy: --spawn {}", store_count + 1))
+            Err(format!("a move needs a store without a replica: --spawn {}", store_count + 1))
         }
         Action::Transfer if voter_count(store_count) == 1 => {
             Err("a transfer needs a follower: --spawn 3".to_owned())

@@ -217,7 +217,7 @@ impl Verdict {
             report.costs.absent_stores.iter().filter(|_| report.faults.is_empty() && facts.exits.is_empty())
         {
             let text =
-                format!("the store at {address} did not answer, or started anew; its costs are incomplete");
+                format!("the store at {address} did not answer, or restarted; its costs are incomplete");
             self.find(Status::Warning, "store_absent", text);
         }
         let is_caused = |gap: &Gap| {
@@ -294,13 +294,16 @@ impl Verdict {
             self.find(
                 Status::Warning,
                 "backlog",
-                format!("the rate was not kept: the backlog grew by {}", counted(self.backlog, "request")),
+                format!(
+                    "the rate was not sustained: the backlog grew by {}",
+                    counted(self.backlog, "request")
+                ),
             );
         } else if !report.has_reached_rate() {
             self.find(
                 Status::Warning,
                 "rate_missed",
-                format!("the rate was not kept: {:.0} requests a second succeeded", report.per_second()),
+                format!("the rate was not sustained: {:.0} requests a second succeeded", report.per_second()),
             );
         }
         if let Some(text) = &facts.imbalance {

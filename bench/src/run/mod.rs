@@ -94,7 +94,7 @@ async fn prepare(plan: &Plan, description: &Description) -> Result<Prepared> {
     let (mut phases, client) = (Vec::new(), cluster.driver.client());
     if plan.needs_transactions && client.is_none_or(|client| client.key_mode() != KeyMode::Txn) {
         let failure = Failure::new(Code::Refused, "the cluster has no transactions");
-        bail!(failure.hint("found one with `sheaf init --keys txn`, or say --spawn 3"));
+        bail!(failure.hint("create one with `sheaf init --keys txn`, or pass --spawn 3"));
     }
     if let Some(client) = client.filter(|_| plan.has_split) {
         phases.extend(regions::divide(client, &cluster, workload).await?);

@@ -50,7 +50,7 @@ impl Plan {
             System::Sheaf | System::Tikv => format!("to remove them: sheaf bench clean --prefix={quoted}"),
         };
         let count = if workload.distribution == Distribution::Ascending {
-            "ever more keys".to_owned()
+            "a growing number of keys".to_owned()
         } else {
             format!("up to {}", ctl::counted(workload.key_count, "key"))
         };

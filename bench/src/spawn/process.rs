@@ -113,7 +113,7 @@ impl Process {
     /// Returns the way in which the program has ended by itself, with the end of its log.
     pub(crate) fn find_exit(&self) -> Option<String> {
         let (status, tail) = (self.exit_status()?, log_tail(&self.log(), LOG_TAIL_LINES));
-        Some(format!("the store at {} has ended ({status}); the end of its log:\n{tail}", self.address()))
+        Some(format!("the store at {} has exited ({status}); the end of its log:\n{tail}", self.address()))
     }
 
     /// Returns the exit status of a program that has ended without a call of [`Process::stop`].
@@ -122,7 +122,7 @@ impl Process {
     }
 
     fn signal(&self, signal: Signal) -> Result<()> {
-        self.child.borrow().as_ref().context("the store has ended")?.signal(signal)
+        self.child.borrow().as_ref().context("the store has exited")?.signal(signal)
     }
 
     fn has_ended(&self) -> bool {

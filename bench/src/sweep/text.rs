@@ -57,7 +57,7 @@ impl Sweep {
             Some(Spread { median, .. }) => format(median),
         };
         let row = |point: &Point| {
-            let remark = if point.is_kept == Some(false) { ", not kept" } else { "" };
+            let remark = if point.is_kept == Some(false) { ", target missed" } else { "" };
             [
                 point.value.map_or_else(|| point.runs.len().to_string(), ctl::count),
                 cell(point.per_second, rounded),
@@ -101,12 +101,12 @@ impl Sweep {
         let (axis, limit) = (self.over?, short(self.p99_max_seconds?));
         Some(match self.best_value {
             Some(rate) if axis == Axis::Rate => {
-                format!("{} ops/s is the highest rate that keeps a p99 of {limit}", ctl::count(rate))
+                format!("{} ops/s is the highest rate that meets a p99 of {limit}", ctl::count(rate))
             }
             Some(value) => {
-                format!("{} has the highest throughput that keeps a p99 of {limit}", axis.with(value))
+                format!("{} has the highest throughput that meets a p99 of {limit}", axis.with(value))
             }
-            None => format!("no run keeps a p99 of {limit}"),
+            None => format!("no run meets a p99 of {limit}"),
         })
     }
 }

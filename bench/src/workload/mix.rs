@@ -102,7 +102,7 @@ pub(crate) enum Named {
     Cas,
     /// Puts that expire after --ttl, or after ten seconds.
     Ttl,
-    /// Puts of ever greater keys.
+    /// Puts of ascending keys.
     Ascending,
     /// A queue of --keys entries: a put at its end, then a scan and a delete at its head.
     Queue,

@@ -14,7 +14,7 @@ pub enum Error {
     #[error("store {0} does not answer")]
     Silent(StoreId),
     /// No attempt has proven a copy of every region.
-    #[error("no cut has a proven copy of every region")]
+    #[error("no cut has a provably current replica of every region")]
     NoCut {
         /// The first key without such a copy.
         key: Bytes,
@@ -43,7 +43,7 @@ pub enum Error {
     /// The repository lacks this backup, or has none at all.
     #[error("there is no such complete backup")]
     NoBackup(Option<BackupId>),
-    #[error("no backup is sound")]
+    #[error("no backup is intact")]
     NoSoundBackup,
     #[error("backup {id} stays: {reason}")]
     Needed { id: BackupId, reason: &'static str },
@@ -58,7 +58,7 @@ pub enum Error {
     #[error("the cluster has keys in the range")]
     NotEmpty(Bytes),
     /// The first key whose region has not taken a fence.
-    #[error("a region takes no write")]
+    #[error("a region accepts no writes")]
     NotFenced {
         key: Bytes,
         /// The last failure of a store.

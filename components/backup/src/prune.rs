@@ -227,7 +227,7 @@ impl Retention {
         let is_foreign =
             entry.summary.iter().zip(&sound.summary).any(|(own, other)| own.cluster_id != other.cluster_id);
         if entry.id == sound.id {
-            needed(Disposition::Verified, "it is the newest sound one")
+            needed(Disposition::Verified, "it is the newest intact one")
         } else if !is_named && (entry.id > sound.id || self.keeps(entry, sound, newer_count)) {
             Ok(Disposition::Kept)
         } else if let Some(cluster_id) = entry.restored_into.filter(|_| !self.forgets_restores) {

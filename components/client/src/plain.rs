@@ -170,5 +170,5 @@ fn partial(error: &Error) -> Error {
 }
 
 fn no_ttl() -> Error {
-    Error::Failed(Cause::Refused("the keys of transactions have no time to live".to_owned()))
+    Error::Failed(Cause::Refused("the keys of transactions have no TTL".to_owned()))
 }

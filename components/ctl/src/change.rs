@@ -14,7 +14,7 @@ pub struct Changing {
     /// Show what would happen, and do nothing.
     #[arg(long)]
     pub(crate) dry_run: bool,
-    /// Do it without a question. Needed where standard input is no terminal.
+    /// Do not ask for confirmation. Required if standard input is not a terminal.
     #[arg(short, long, conflicts_with = "dry_run")]
     yes: bool,
 }
@@ -41,7 +41,7 @@ impl Changing {
             return Ok(false);
         }
         let cluster =
-            self.endpoints.cluster.id().map(|id| format!("\nThe cluster is {id}.")).unwrap_or_default();
+            self.endpoints.cluster.id().map(|id| format!("\nTarget cluster: {id}")).unwrap_or_default();
         ask_consent(&format!("{consequences}{cluster}"), self.yes).map(|()| true)
     }
 
@@ -55,7 +55,7 @@ impl Changing {
         let Some(danger) = danger else { return self.is_agreed(consequences) };
         let is_agreed = self.is_agreed(&format!("{consequences}\nWARNING: {danger}"))?;
         if is_agreed && !self.yes {
-            ask_consent(&format!("Once more: {danger}"), false)?;
+            ask_consent(&format!("Confirm again: {danger}"), false)?;
         }
         Ok(is_agreed)
     }
@@ -70,9 +70,9 @@ pub fn ask_consent(consequences: &str, has_agreed: bool) -> Result<()> {
     let refused = |reason: &str| Failure::new(Code::Refused, format!("nothing was done: {reason}"));
     if !stdin().is_terminal() {
         let reason = "there is no terminal on which to ask";
-        return Err(refused(reason).hint("say --yes to do it, or --dry-run to look only"));
+        return Err(refused(reason).hint("pass --yes to proceed, or --dry-run to preview"));
     }
-    print_error("Do it? [y/N]");
+    print_error("Proceed? [y/N]");
     let mut answer = String::new();
     let is_read = stdin().read_line(&mut answer).is_ok();
     if is_read && ["y", "yes"].contains(&answer.trim().to_lowercase().as_str()) {

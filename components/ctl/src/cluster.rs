@@ -218,8 +218,9 @@ impl Context {
     /// Returns a new id for a change: under it the change happens once, however often it is asked for.
     pub(crate) async fn change_id(&self) -> Result<u64> {
         let request = proto::placement::AllocateIds { count: 1 };
-        let answer =
-            self.request("name the change", async |mut admin| admin.allocate_ids(request).await).await?;
+        let answer = self
+            .request("get an id for the change", async |mut admin| admin.allocate_ids(request).await)
+            .await?;
         Ok(answer.first_id)
     }
 }
@@ -362,11 +363,13 @@ pub(crate) fn memory_remark(status: &ClusterStatusResponse) -> Option<String> {
     status.is_from_memory.then(|| {
         let store = status.answered_by_store_id;
         let age = match status.placement_heard_at_millis {
-            0 => format!("Store {store} answers from its disk: it has not heard placement since its start."),
-            at => format!("Store {store} answers from memory: it last heard placement at {}.", Moment(at)),
+            0 => {
+                format!("Store {store} answers from its disk: it has not reached placement since its start.")
+            }
+            at => format!("Store {store} answers from memory: it last reached placement at {}.", Moment(at)),
         };
         if status.has_only_own_regions {
-            age + " It counts only the regions of which it has a copy."
+            age + " It counts only the regions of which it has a replica."
         } else {
             age
         }
@@ -404,7 +407,7 @@ impl Pace {
     /// Returns the state of the data engine in words.
     pub(crate) fn engine(self) -> String {
         format!(
-            "{} in level 0, {} of compactions owed, writes stalled {} % of the time, {} % cache hits",
+            "{} in level 0, {} of compactions pending, writes stalled {} % of the time, {} % cache hits",
             units::counted(self.level0_files, "file"),
             units::size(self.pending_compaction_bytes),
             self.write_stall_percent,

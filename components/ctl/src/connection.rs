@@ -18,7 +18,7 @@ impl Connection {
         let meter = Meter::default();
         let channel = credentials.channel_metered(address, meter.clone()).map_err(|reason| {
             Failure::new(Code::Usage, reason)
-                .hint("name certificates with --certs, or say --insecure where the network is trusted")
+                .hint("name certificates with --certs, or pass --insecure where the network is trusted")
         })?;
         Ok(Connection { address: address.to_owned(), channel, meter })
     }

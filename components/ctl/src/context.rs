@@ -237,7 +237,7 @@ impl Context {
         if let Some(comparison) = &self.comparison {
             Box::pin(comparison.get_or_try_init(|| self.cluster.compare(&self.stores))).await?;
         }
-        let mut last = Failure::new(Code::Usage, "no store is named").hint("name one with --addr");
+        let mut last = Failure::new(Code::Usage, "no store address is given").hint("pass one with --addr");
         loop {
             let mut is_opening = false;
             for Connection { address, channel, meter } in &self.stores {
@@ -252,7 +252,7 @@ impl Context {
                     }
                     None => Failure::new(
                         Code::Unreachable,
-                        format!("the store at {address} took the question and did not answer"),
+                        format!("the store at {address} accepted the request but did not answer"),
                     ),
                 };
                 if !failure.may_pass() {

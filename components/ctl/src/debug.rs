@@ -22,7 +22,7 @@ pub enum Verb {
         /// The file.
         #[arg(long, value_name = "FILE", default_value = "sheaf-debug.json")]
         out: PathBuf,
-        /// Only log lines of this last time.
+        /// Only log lines newer than this.
         #[arg(long, value_name = "DURATION", default_value = "1d", value_parser = input::duration)]
         since: Duration,
         #[command(flatten)]
@@ -58,9 +58,9 @@ pub(crate) async fn run(Verb::Bundle { out, since, changing }: Verb) -> Result<C
         units::counted(log.len() as u64, "log line")
     );
     let path = out.display();
-    if !changing
-        .is_agreed(&format!("{path} gets {content}: with addresses and names, without keys and values"))?
-    {
+    if !changing.is_agreed(&format!(
+        "{path} will contain {content}: with addresses and names, without keys and values"
+    ))? {
         return Ok(Code::Done);
     }
     let operations = context.operations(true).await.unwrap_or_default().rows;

@@ -31,7 +31,7 @@ const RUN_GAP_MILLIS: u64 = 10_000;
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example: sheaf events --since 1h --region 2\nExample: sheaf events --audit")]
 pub struct Args {
-    /// Only events of this last time.
+    /// Only events newer than this.
     #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = input::duration)]
     since: Duration,
     /// Only events about this store.
@@ -78,13 +78,21 @@ async fn answer(context: &Context, args: &Args) -> Result<Answer> {
     } else {
         ("sheaf.events/v1", table(&folded(&lines)))
     };
+    let names_placement = !args.audit && lines.iter().any(|line| line.field("region") == "1");
     let is_partial = !silent_store_ids.is_empty();
     Ok(Answer::new(schema, json!({ "events": lines, "is_partial": is_partial }), head)
         .table("events", table)
-        .foot((!args.audit).then_some("To see what needs attention now: sheaf check"))
+        .foot(
+            names_placement
+                .then_some("Region 1 holds placement's metadata. `sheaf region list` does not show it."),
+        )
+        .foot((!args.audit).then_some(
+            "A store forgets its events when it restarts. To see what needs attention now: sheaf check",
+        ))
         .lacking(
-            is_partial
-                .then(|| format!("Those of {} are missing: sheaf status", units::stores(&silent_store_ids))),
+            is_partial.then(|| {
+                format!("The events of {} are missing: sheaf status", units::stores(&silent_store_ids))
+            }),
         )
         .code_if(is_partial, Code::Partial))
 }
@@ -316,8 +324,9 @@ mod tests {
     #[test]
     fn the_fields_of_a_warning_become_words() {
         let told = |text, fields| story(vec![Event { is_warning: true, ..event(0, text, fields) }]).remove(0);
-        let stuck = told("peers stay on a store", &[("reason", "8 regions keep a peer"), ("store", "3")]);
-        assert_eq!(stuck.text, "store 1: peers stay on a store (store 3): 8 regions keep a peer");
+        let stuck =
+            told("replicas stay on a store", &[("reason", "8 regions keep a replica"), ("store", "3")]);
+        assert_eq!(stuck.text, "store 1: replicas stay on a store (store 3): 8 regions keep a replica");
         assert!(stuck.names("store", Some(3)));
         let full =
             told("it is unfit", &[("free_bytes", "2048"), ("offset_ms", "-7"), ("reason", "\"disk_full\"")]);

@@ -18,10 +18,10 @@ use crate::{
 pub struct Args {
     #[command(flatten)]
     endpoints: Endpoints,
-    /// The form of clients' keys. It never changes.
+    /// The kind of keys that clients use. It cannot be changed later.
     #[arg(long, value_enum, default_value_t = Keys::Raw)]
     keys: Keys,
-    /// Wait until N stores are up, and every region has its copies.
+    /// Wait until N stores are up, and every region has its replicas.
     #[arg(long, value_name = "N")]
     wait_for: Option<usize>,
     /// Show what would happen, and do nothing.
@@ -34,11 +34,11 @@ pub struct Args {
 /// The form of clients' keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Keys {
-    /// Any bytes (API V1).
+    /// Raw keys (API V1).
     Raw,
-    /// Any bytes, in transactions (API V1).
+    /// Transactional keys (API V1).
     Txn,
-    /// Behind a keyspace, raw or in transactions (API V2).
+    /// Raw and transactional keys in keyspaces (API V2).
     Keyspaces,
 }
 
@@ -62,7 +62,7 @@ pub(crate) async fn run(args: Args) -> Result<Code> {
     }
     let (cluster_id, was_initialized) = init(&context, args.keys).await?;
     print_line(&if was_initialized {
-        format!("cluster {cluster_id} was initialized before")
+        format!("cluster {cluster_id} is already initialized")
     } else {
         format!("cluster {cluster_id} is initialized")
     });
@@ -79,9 +79,9 @@ pub(crate) async fn run(args: Args) -> Result<Code> {
     match args.waiting.watch(look).await? {
         Waited::Ended((up, copies, wanted), _) => {
             let has = if copies < wanted {
-                format!("only {copies} of its {wanted} copies")
+                format!("only {copies} of its {wanted} replicas")
             } else {
-                "its copies".to_owned()
+                "its replicas".to_owned()
             };
             print_line(&format!(
                 "Every region has {has}, on {}. Next: sheaf status",
@@ -90,7 +90,7 @@ pub(crate) async fn run(args: Args) -> Result<Code> {
         }
         Waited::Left(code) => {
             print_line(&format!(
-                "The wait has ended before {} had their copies. Stores may still join: sheaf status",
+                "Stopped waiting before {} had their replicas. Stores may still join: sheaf status",
                 units::counted(wanted as u64, "store")
             ));
             return Ok(code);
@@ -133,10 +133,10 @@ async fn request_init(context: &Context, keys: Keys, is_dry_run: bool) -> Result
 
 fn consequences(answer: &InitResponse, keys: Keys) -> String {
     if answer.was_initialized {
-        return format!("cluster {} was initialized before, and stays as it is", answer.cluster_id);
+        return format!("cluster {} is already initialized, and stays as it is", answer.cluster_id);
     }
     format!(
-        "A new cluster begins on {}: {}. It has --keys {}, which never changes",
+        "This creates a cluster on {}: {}. It has --keys {}, which never changes",
         units::counted(answer.addresses.len() as u64, "store"),
         answer.addresses.join(", "),
         keys.word()

@@ -17,13 +17,13 @@ pub enum KeyFormat {
 /// The range of keys that a command is about.
 #[derive(Clone, Debug, Default, clap::Args)]
 pub struct RangeArgs {
-    /// Only keys that begin with this.
+    /// Only keys with this prefix.
     #[arg(long, value_name = "KEY", conflicts_with_all = ["from", "to"])]
     prefix: Option<String>,
-    /// The first key. Default: the first of all.
+    /// The start key, inclusive. Default: the first key.
     #[arg(long, value_name = "KEY")]
     from: Option<String>,
-    /// The key behind the last one. Default: none, so up to the end.
+    /// The end key, exclusive. Default: no upper bound.
     #[arg(long, value_name = "KEY")]
     to: Option<String>,
 }

@@ -84,7 +84,7 @@ async fn create(changing: &Changing, name: String, id: Option<u32>) -> Result<Co
     changing.rehearse(&context, action, Change::ChangeSettings(request.clone())).await?;
     if known.is_some() {
         print_line(&format!("keyspace {name} exists already, with the number {id}"));
-    } else if changing.is_agreed(&format!("keyspace {name} gets the number {id}, for good"))? {
+    } else if changing.is_agreed(&format!("keyspace {name} will get the number {id}, permanently"))? {
         context.request(action, async |mut admin| admin.change_settings(request.clone()).await).await?;
         print_line(&format!("keyspace {name} has the number {id}"));
     }

@@ -80,11 +80,11 @@ pub use self::{
 /// The commands that ask a running cluster for something.
 #[derive(Subcommand)]
 pub enum Verb {
-    /// Make the stores a cluster. Repeated, it names the same cluster.
+    /// Initialise a new cluster. Safe to run again: it then prints the existing cluster's id.
     Init(init::Args),
-    /// Say whether all is well, and show the stores.
+    /// Show the health of the cluster and its stores.
     Status(status::Args),
-    /// Name everything that needs attention, and the limit of a slow cluster.
+    /// List everything that needs attention, and the bottleneck of a slow cluster.
     Check(check::Args),
     /// Show the busiest stores and regions, each second.
     Top(top::Args),
@@ -92,7 +92,7 @@ pub enum Verb {
     History(history::Args),
     /// List the events of the cluster, or its audit trail.
     Events(events::Args),
-    /// List, show, empty, retire and introduce stores.
+    /// List, show, drain, retire and introduce stores.
     #[command(subcommand)]
     Store(store::Verb),
     /// List, show, split, merge and move regions.
@@ -104,7 +104,7 @@ pub enum Verb {
     /// Show and change the settings of the cluster.
     #[command(subcommand)]
     Setting(setting::Verb),
-    /// Read, write, count, export and import the data of clients.
+    /// Read, write, count, export and import keys.
     #[command(subcommand)]
     Key(key::Verb),
     /// Create and list keyspaces, which keep applications apart.
@@ -122,16 +122,16 @@ pub enum Verb {
     /// Grant and revoke the roles of certificates.
     #[command(subcommand)]
     Role(role::Verb),
-    /// Let regions go on after most of their stores are lost for good.
+    /// Recover regions that have permanently lost a majority of their replicas.
     #[command(subcommand)]
     Recover(recover::Verb),
     /// Show and finalize an upgrade to a newer binary.
     #[command(subcommand)]
     Upgrade(upgrade::Verb),
-    /// Gather the facts for a bug report.
+    /// Collect diagnostics for a bug report.
     #[command(subcommand)]
     Debug(debug::Verb),
-    /// Say what a word of an answer, a log line or a metric means, and what to do.
+    /// Explain a problem code or other term from output, a log line or a metric, and what to do about it.
     Explain(explain::Args),
 }
 

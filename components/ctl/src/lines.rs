@@ -125,7 +125,7 @@ impl<R: Read> Lines<R> {
                 }
                 letter => letter,
             };
-            line.push(letter.ok_or_else(|| io::Error::other("it has a part of a character"))?);
+            line.push(letter.ok_or_else(|| io::Error::other("it has an incomplete character"))?);
         }
         Ok(line.into_bytes())
     }
@@ -137,7 +137,7 @@ impl<R: Read> Lines<R> {
         let mut bytes = [0; 4];
         self.source
             .read_exact(&mut bytes[..self.width])
-            .map_err(|error| io::Error::other(format!("it is cut inside a character: {error}")))?;
+            .map_err(|error| io::Error::other(format!("it is truncated inside a character: {error}")))?;
         if self.is_big_endian {
             bytes[..self.width].reverse();
         }

@@ -28,10 +28,10 @@ pub enum Verb {
     /// List the locks of old transactions, and the requests that wait for locks.
     #[command(after_help = "Example: sheaf lock list --older-than 10s")]
     List(Args),
-    /// End the locks of a transaction. Unless it is committed, it is rolled back.
+    /// Resolve the locks of a transaction. Unless it has committed, it is rolled back.
     #[command(after_help = "Example: sheaf lock end 461373440000000000 --yes")]
     End {
-        /// Its number in `lock list`.
+        /// The transaction's start timestamp, as `lock list` shows it.
         transaction: u64,
         #[command(flatten)]
         changing: Changing,
@@ -44,10 +44,10 @@ pub struct Args {
     /// Only locks of transactions that began at least this long ago.
     #[arg(long, value_name = "DURATION", default_value = "1s", value_parser = input::duration)]
     older_than: Duration,
-    /// The most locks, and the most waits.
+    /// Maximum number of locks, and of waiting requests.
     #[arg(long, value_name = "N", default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=1_000))]
     limit: u32,
-    /// The form of keys.
+    /// The format of keys.
     #[arg(long, value_enum, default_value_t)]
     key_format: KeyFormat,
     #[command(flatten)]
@@ -78,7 +78,7 @@ async fn end(changing: &Changing, start_ts: Timestamp) -> Result<Code> {
     let range = key_mode
         .txn_range()
         .ok_or_else(|| Failure::new(Code::Refused, "this cluster has raw keys, and so no locks"))?;
-    if changing.is_agreed(&format!("transaction {start_ts} loses its locks. Unless it is committed, it is rolled back, even if its client lives"))? {
+    if changing.is_agreed(&format!("transaction {start_ts} will lose its locks. Unless it is committed, it is rolled back, even if its client is alive"))? {
         let loader = changing.endpoints.context()?.loader(key_mode, 0).await?;
         let count = Box::pin(loader.end_transaction(range, start_ts)).await.map_err(|error| failure("end the locks", &error))?;
         print_line(&if count == 0 { format!("transaction {start_ts} has no lock: sheaf lock list") } else { format!("the locks of transaction {start_ts} are gone") });
@@ -124,10 +124,10 @@ async fn list(context: &Context, args: &Args) -> Result<Answer> {
         .table("locks", Table::new(columns, lines.iter().map(row)))
         .foot(is_cut.then_some("These are the oldest. For more, raise --limit."))
         .foot((found.lock_count > 0).then_some(
-            "Stores end the locks of dead clients by themselves. To end others: sheaf lock end TRANSACTION",
+            "Stores resolve the locks of dead clients automatically. To end others: sheaf lock end TRANSACTION",
         ))
         .lacking(is_partial.then(|| {
-            format!("Those of {} are missing: sheaf status", units::stores(&found.silent_store_ids))
+            format!("The events of {} are missing: sheaf status", units::stores(&found.silent_store_ids))
         }))
         .code_if(is_partial, Code::Partial))
 }

@@ -45,10 +45,10 @@ pub struct Reading {
 /// Flags that choose the form of an answer.
 #[derive(Clone, Debug, clap::Args)]
 pub struct Output {
-    /// The form of the answer.
+    /// The output format.
     #[arg(short, long, value_enum, default_value_t = Format::Table, help_heading = "Output")]
     output: Format,
-    /// Ask again each second, and print each new answer, until Ctrl-C.
+    /// Refresh every second, until Ctrl-C.
     #[arg(long, help_heading = "Output")]
     pub(crate) watch: bool,
     #[command(flatten)]
@@ -92,7 +92,7 @@ impl Output {
 
     pub(crate) async fn show(&self, call: impl AsyncFn() -> Result<Answer>) -> Result<Code> {
         if self.is_json() && self.shape.has_choice() {
-            let failure = Failure::new(Code::Usage, "--columns and --sort shape tables, not JSON");
+            let failure = Failure::new(Code::Usage, "--columns and --sort apply to tables, not to JSON");
             return Err(failure.hint("leave them out, or take the bare rows with --no-header"));
         }
         let showing = async {

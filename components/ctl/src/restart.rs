@@ -67,7 +67,7 @@ pub(crate) async fn run(store_id: u64, args: Args) -> Result<Code> {
         return match WaitFlags::at_most(args.timeout).watch(look).await? {
             Waited::Ended(copies, _) => args.reading.output.show(async || copies.answer(store_id)).await,
             Waited::Left(code) => {
-                print_error(&format!("The wait has ended, and store {store_id} may not be stopped yet."));
+                print_error(&format!("Stopped waiting, and store {store_id} may not be stopped yet."));
                 Ok(code)
             }
         };
@@ -136,7 +136,7 @@ impl Copies {
     /// Returns the reason why a store may not be stopped now.
     pub(crate) fn obstacle(&self, store_id: u64) -> Option<String> {
         if self.status.is_from_memory || self.status.placement_group.is_none() {
-            return Some("placement does not answer, so the state of the copies is not known".to_owned());
+            return Some("placement does not answer, so the state of the replicas is not known".to_owned());
         }
         let needing = self.needing(store_id);
         (!needing.is_empty()).then(|| {
@@ -144,7 +144,7 @@ impl Copies {
             let first = units::listed(&needing[..needing.len().min(NAMED_MAX)]);
             let is_disputed =
                 self.regions.iter().any(|it| it.soundness.is_disputed && needing.contains(&it.region.id.0));
-            let dispute = if is_disputed { "; no copy of a disputed region counts" } else { "" };
+            let dispute = if is_disputed { "; no replica of a disputed region counts" } else { "" };
             let (reach, link) = first_blocked_link(&self.status)
                 .map(|link| (" and can reach each other", format!("; {link}")))
                 .unwrap_or_default();

@@ -42,7 +42,7 @@ pub enum Verb {
         #[command(flatten)]
         changing: Changing,
     },
-    /// Take every right from a name, and close its connections.
+    /// Revoke all rights of a name, and close its connections.
     #[command(after_help = "Example: sheaf role revoke shop --yes")]
     Revoke {
         /// The name in the certificate, or `serial:` and its serial number.
@@ -55,7 +55,7 @@ pub enum Verb {
 /// The flags that limit a client.
 #[derive(Default, clap::Args)]
 pub struct Prefixes {
-    /// Allow only keys that begin with this. It may be repeated.
+    /// Allow only keys with this prefix. It may be repeated.
     #[arg(long, value_name = "KEY", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     prefix: Vec<String>,
 }
@@ -110,7 +110,7 @@ async fn grant(changing: &Changing, name: &str, rights: Rights) -> Result<Code> 
     }
     let name = input::escaped(&name);
     if changing.is_agreed(&format!(
-        "the role of {name} becomes {role}. Its connections with another role are closed"
+        "the role of {name} will become {role}. Its connections with another role will be closed"
     ))? {
         context.request(action, async |mut admin| admin.change_settings(request.clone()).await).await?;
         print_line(&format!("the role of {name} is {role}"));

@@ -85,10 +85,10 @@ pub(crate) async fn answer(context: &Context, status: &ClusterStatusResponse) ->
         Some(count) => format!("{} running: sheaf op list. ", units::counted(count, "operation")),
     };
     let regions = units::counted(status.region_count, "region");
-    let copies = units::counted(copies_wanted(status).into(), "copy");
+    let copies = units::counted(copies_wanted(status).into(), "replica");
     let zones = if zones::are_labelled(status) { "" } else { "No store has a zone. " };
     let totals =
-        format!("{regions}, {copies} wanted of each. {zones}{running}Cluster {}.", settings.cluster_id);
+        format!("{regions}, {copies} configured for each. {zones}{running}Cluster {}.", settings.cluster_id);
     let remarks = status
         .warnings
         .iter()
@@ -100,7 +100,7 @@ pub(crate) async fn answer(context: &Context, status: &ClusterStatusResponse) ->
         .table("stores", store_table(&stores))
         .dated(status)
         .foot(remarks.filter(|_| status.settings.is_some()))
-        .foot(next.iter().map(|next| format!("  {next}")))
+        .foot(next.iter().map(|next| format!("Next: {next}")))
         .code_if(verdict == Verdict::Unavailable, Code::Unavailable)
 }
 

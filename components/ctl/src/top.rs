@@ -26,10 +26,10 @@ const REGION_COUNT: usize = 5;
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example: sheaf top --by latency --once")]
 pub struct Args {
-    /// The order of the stores and regions. Regions have no latency, and go by writes then.
+    /// The order of the stores and regions. Regions have no latency, and are then sorted by writes.
     #[arg(long, value_enum, default_value_t = Order::Writes)]
     by: Order,
-    /// Print one answer, and end.
+    /// Print once, and exit.
     #[arg(long, conflicts_with = "watch")]
     once: bool,
     #[command(flatten)]

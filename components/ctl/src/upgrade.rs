@@ -86,7 +86,7 @@ pub(crate) async fn status(context: &Context) -> Result<Answer> {
         let (min, max) = (store.cluster_version_min, store.cluster_version_max);
         [
             Cell::id(store.id),
-            if store.is_silent { "silent" } else { "up" }.into(),
+            if store.is_silent { "unresponsive" } else { "up" }.into(),
             store.version.clone().into(),
             store.commit.clone().map(Cell::from).into(),
             if min == max { min.to_string() } else { format!("{min} to {max}") }.into(),
@@ -133,7 +133,7 @@ async fn finalize(changing: &Changing, waiting: &WaitFlags) -> Result<Code> {
     let consequences = match versions.active == version {
         true => format!("Cluster version {version} is active already, and stays"),
         false => format!(
-            "Cluster version {version} becomes active. Older binaries no longer start: there is no way back"
+            "Cluster version {version} will become active. Older binaries will no longer start: you cannot roll back"
         ),
     };
     if !changing.is_agreed(&consequences)? {
@@ -202,8 +202,8 @@ impl Versions {
     /// Returns the reason why the newest version cannot become active, and the remedy.
     fn obstacle(&self) -> Option<(String, String)> {
         if let Some(id) = self.ids(|store| store.is_silent).first() {
-            let remedy = format!("start store {id}. If it is gone for good: sheaf store forget {id}");
-            return Some((format!("store {id} is silent"), remedy));
+            let remedy = format!("start store {id}. If it is gone permanently: sheaf store forget {id}");
+            return Some((format!("store {id} is unresponsive"), remedy));
         }
         let (id, newest) = (*self.old_ids().first()?, self.newest);
         let obstacle = format!("the binary of store {id} does not support version {newest}");
@@ -240,7 +240,7 @@ impl Versions {
             return None;
         }
         if let Some(id) = self.ids(|store| store.is_silent).first() {
-            return Some(format!("Start store {id}. If it is gone for good: sheaf store forget {id}"));
+            return Some(format!("Start store {id}. If it is gone permanently: sheaf store forget {id}"));
         }
         let Some(&id) = self.old_ids().first() else {
             return Some(match self.target == self.newest {
@@ -248,7 +248,9 @@ impl Versions {
                     "The cluster is {}. To wait for it: sheaf upgrade finalize",
                     self.progress(self.newest)
                 ),
-                false => "To end the way back: sheaf upgrade finalize".to_owned(),
+                false => {
+                    "To finish the upgrade, which rules out a rollback: sheaf upgrade finalize".to_owned()
+                }
             });
         };
         let behind = self.ids(|store| copies.behind_count(store.id) > 0);

@@ -90,8 +90,9 @@ fn outage(status: &ClusterStatusResponse) -> Option<Judgement> {
     }
     if lost > 0 {
         let text = format!(
-            "{} can be neither read nor written. Most of their copies are on stores that are down.\n\
-             Start these stores with the data directories that they had. Erase nothing: their disks may hold the only copies.\n\
+            "{} can be neither read nor written. Most of their replicas are on stores that are down.\n\
+             Start these stores with the data directories that they had. Erase nothing: their disks may hold the only \
+             replicas.\n\
              {RECOVERY}",
             regions(lost)
         );
@@ -135,16 +136,17 @@ fn degradation(status: &ClusterStatusResponse) -> Option<Judgement> {
         status.vitals.iter().filter(is_overloaded).map(|vitals| vitals.store_id).collect();
     let damaged = status.regions_damaged_count;
     let (problem, lack, next) = if damaged > 0 {
-        let lack = format!("{damaged} of {} {} a damaged copy", status.region_count, units::have(damaged));
+        let lack = format!("{damaged} of {} {} a corrupt replica", status.region_count, units::have(damaged));
         (Some(("damaged", damaged)), lack, "sheaf region list --problem damaged")
     } else if few > 0 {
-        let lack = format!("{few} of {} {} fewer copies than wanted", status.region_count, units::have(few));
+        let lack =
+            format!("{few} of {} {} fewer replicas than configured", status.region_count, units::have(few));
         (Some(("few-copies", few)), lack, "sheaf region list --problem few-copies")
     } else if status.placement_group_problems().any(|problem| problem == RegionProblem::FewCopies) {
-        let lack = "the placement group has fewer copies than wanted".to_owned();
+        let lack = "the placement group has fewer replicas than configured".to_owned();
         (Some(("few-copies", 0)), lack, "sheaf region show 1")
     } else if !faults.is_empty() {
-        (None, "not every store is sound".to_owned(), "sheaf check")
+        (None, "not every store is healthy".to_owned(), "sheaf check")
     } else if let Some(links) = broken_links(status).first() {
         (None, links.to_string(), "sheaf check")
     } else if let Some(lane) = delayed_lanes(status).find(|lane| lane.1.is_stuck) {
@@ -158,14 +160,14 @@ fn degradation(status: &ClusterStatusResponse) -> Option<Judgement> {
     let (store_count, wanted) = (status.stores.len() as u64, u64::from(copies_wanted(status)));
     if problem.is_some() && store_count < wanted {
         let (stores, missing) = (units::counted(store_count, "store"), wanted - store_count);
-        text += &format!(" The cluster has {stores} for {wanted} copies: add {missing} more.");
+        text += &format!(" The cluster has {stores} for {wanted} replicas: add {missing} more.");
     }
     Some(Judgement { verdict: Verdict::Degraded, problem, text, next: Some(next) })
 }
 
 fn health(status: &ClusterStatusResponse) -> Judgement {
     let may_fail = match stores_that_may_fail(status) {
-        0 if copies_wanted(status) == 1 => "No store may fail: the cluster keeps one copy.".to_owned(),
+        0 if copies_wanted(status) == 1 => "No store may fail: the cluster keeps one replica.".to_owned(),
         0 => "No store may fail.".to_owned(),
         1 => format!("Any one store may fail.{}", zones::sentence(status)),
         count => format!("Any {count} stores may fail.{}", zones::sentence(status)),
@@ -184,11 +186,11 @@ fn faults(status: &ClusterStatusResponse) -> String {
     let sentence = |(reason, ids): (&str, Vec<u64>)| {
         let fault = match Reason::from_name(reason) {
             Some(Reason::DiskFull) => "The disk is full",
-            Some(Reason::LogStuck) => "The disk does not finish a write",
-            Some(Reason::ApplyStuck) => "The data engine does not finish a write",
-            Some(Reason::ReadStuck) => "The disk does not finish a read",
+            Some(Reason::LogStuck) => "Disk writes hang",
+            Some(Reason::ApplyStuck) => "Writes of the data engine hang",
+            Some(Reason::ReadStuck) => "Disk reads hang",
             Some(Reason::LinksStuck) => "The links carry no entries",
-            Some(Reason::Damaged) => "Data is damaged",
+            Some(Reason::Damaged) => "Data is corrupt",
             Some(Reason::Stopping) => "The process is stopping",
             Some(_) | None => &format!("The fault {reason} is"),
         };
@@ -282,7 +284,7 @@ pub(crate) mod tests {
             ),
             (
                 |status| status.regions_damaged_count = 1,
-                "Degraded. Every region can be read and written, but 1 of 12 has a damaged copy",
+                "Degraded. Every region can be read and written, but 1 of 12 has a corrupt replica",
                 "damaged",
             ),
             (
@@ -369,7 +371,7 @@ pub(crate) mod tests {
     fn a_reason_of_a_later_version_is_a_fault() {
         let mut status = whole();
         status.vitals[1].unfit_reasons.push("on_fire".to_owned());
-        assert!(Judgement::of(&status).summary().ends_with("sound. The fault on_fire is on store 2."));
+        assert!(Judgement::of(&status).summary().ends_with("healthy. The fault on_fire is on store 2."));
     }
 
     #[test]

@@ -28,7 +28,7 @@ pub struct WaitFlags {
     /// Wait at most this long (such as 30s or 5min). Default: until it has ended.
     #[arg(long, value_name = "DURATION", value_parser = input::duration)]
     timeout: Option<Duration>,
-    /// Return once the cluster has begun, and leave it running.
+    /// Return as soon as the operation has started, and leave it running.
     #[arg(long, conflicts_with = "timeout")]
     detach: bool,
 }

@@ -228,8 +228,9 @@ impl StagedFile {
         if !name.is_empty() && !name.starts_with('.') && name.bytes().all(is_plain) {
             return Ok(());
         }
-        let message =
-            format!("{name:?} is no name for a staged file: letters, digits, '-', '_' and '.', no '.' first");
+        let message = format!(
+            "{name:?} is not a name for a staged file: letters, digits, '-', '_' and '.', no '.' first"
+        );
         Err(Error::Io { action: DiskAction::Stage, message })
     }
 }

@@ -39,7 +39,7 @@ pub fn duration(text: &str) -> Result<Duration, String> {
             .build();
         match parser.parse(&text.to_lowercase()) {
             Ok(parsed) => Duration::try_from(parsed).map_err(|_| "it is negative"),
-            Err(_) => Err("it is no number with a unit such as ms, s, min, h or d"),
+            Err(_) => Err("it is not a number with a unit such as ms, s, min, h or d"),
         }
     };
     // The library gives every bare number a default unit. A result that depends on it is a guess, as for `1h30`.
@@ -61,7 +61,7 @@ pub fn in_seconds(text: &str) -> String {
 
 /// Parses a number of bytes like `256`, `1GB` (powers of 1,000) or `1.5 GiB` and `1Gi` (powers of 1,024), in any case.
 pub fn size(text: &str) -> Result<u64, String> {
-    scaled(text, &Config::new(), "it is no number with a unit such as B, kB, MB, GB, KiB, MiB or GiB")
+    scaled(text, &Config::new(), "it is not a number with a unit such as B, kB, MB, GB, KiB, MiB or GiB")
 }
 
 /// Parses a count like `500`, `20k` or `1.5M`.
@@ -69,7 +69,7 @@ pub fn count(text: &str) -> Result<u64, String> {
     scaled(
         text,
         &Config::new().with_byte_suffix(ByteSuffix::Deny),
-        "it is no number such as 500, 20k or 1.5M",
+        "it is not a number such as 500, 20k or 1.5M",
     )
 }
 

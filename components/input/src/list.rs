@@ -62,13 +62,15 @@ impl Address {
             return Err("an address has neither a path nor a user");
         }
         let (host, port) = rest.rsplit_once(':').filter(|_| !rest.ends_with(']')).ok_or("it has no port")?;
-        port.parse::<u16>().map_err(|_| "its port is no number up to 65535")?;
+        port.parse::<u16>().map_err(|_| "its port is not a number up to 65535")?;
         if host.is_empty() {
             return Err("it has no host");
         }
         let host_port =
             if host.parse::<Ipv6Addr>().is_ok() { format!("[{host}]:{port}") } else { rest.to_owned() };
-        host_port.parse::<Authority>().map_err(|_| "its host is no name, IPv4 address or [IPv6 address]")?;
+        host_port
+            .parse::<Authority>()
+            .map_err(|_| "its host is not a name, IPv4 address or [IPv6 address]")?;
         Ok(Address { host_port, needs_tls })
     }
 }

@@ -71,7 +71,7 @@ pub fn decode(bytes: &[u8]) -> Result<Stored<'_>, Malformed> {
         _ => return Err(Malformed { reason: "unknown flags" }),
     };
     let (end, user_value) =
-        rest.split_first_chunk::<EXPIRY_LEN>().ok_or(Malformed { reason: "expiry cut short" })?;
+        rest.split_first_chunk::<EXPIRY_LEN>().ok_or(Malformed { reason: "expiry truncated" })?;
     Ok(Stored { expiry: Some(kind(WallTime(u64::from_be_bytes(*end)))), user_value })
 }
 
@@ -127,7 +127,7 @@ mod tests {
     #[test]
     fn damage_is_noticed() {
         assert_eq!(decode(b""), Err(Malformed { reason: "no flags byte" }));
-        assert_eq!(decode(b"\x01\0\0\0\0\0\0\0"), Err(Malformed { reason: "expiry cut short" }));
+        assert_eq!(decode(b"\x01\0\0\0\0\0\0\0"), Err(Malformed { reason: "expiry truncated" }));
         for flags in [2].into_iter().chain(4..=u8::MAX) {
             assert_eq!(decode(&[flags; 12]), Err(Malformed { reason: "unknown flags" }));
         }

@@ -32,7 +32,7 @@ impl Silence {
             self.silent_count = if received_bytes == self.received_bytes { self.silent_count + 1 } else { 0 };
             self.received_bytes = received_bytes;
         }
-        Poll::Ready(io::Error::new(io::ErrorKind::TimedOut, "the other side is silent"))
+        Poll::Ready(io::Error::new(io::ErrorKind::TimedOut, "the other side is unresponsive"))
     }
 }
 

@@ -264,7 +264,7 @@ fn read_files(folder: &Path) -> Result<[Vec<u8>; 3], Flaw> {
 
 fn server_name(address: &str) -> Result<ServerName<'static>, Flaw> {
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']']);
-    host.to_owned().try_into().map_err(|_| Flaw::new("host_name", format!("{host:?} is no host name")))
+    host.to_owned().try_into().map_err(|_| Flaw::new("host_name", format!("{host:?} is not a host name")))
 }
 
 /// The part of the verification that only the handshake can do: the caller has the key of its certificate.

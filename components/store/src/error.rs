@@ -68,7 +68,7 @@ pub enum Error {
     #[error("refused: {0}")]
     Refused(String),
     /// Another change of the region is under way.
-    #[error("change {change_id} of region {region_id} is under way: {stage}")]
+    #[error("change {change_id} of region {region_id} is in progress: {stage}")]
     Changing { region_id: RegionId, change_id: u64, stage: &'static str },
     /// This store does not know whether the write happened, and will not learn it.
     #[error("it is not known whether the write happened: {0}")]

@@ -200,9 +200,9 @@ impl DiskReaders {
             let least = places.map(|at| (Arc::strong_count(&self.loads[at]), at)).min();
             match least.filter(|(count, _)| *count <= LONG_READS_MAX) {
                 Some((_, at)) => batches[at].push(Assigned { read, _load: Arc::clone(&self.loads[at]) }),
-                None => {
-                    read.responder.reply(Err(Error::late("too many long reads are under way on this store")))
-                }
+                None => read
+                    .responder
+                    .reply(Err(Error::late("too many long reads are in progress on this store"))),
             }
         }
         self.mailboxes.iter().zip(batches).for_each(|(mailbox, batch)| mailbox.send_all(batch));

@@ -49,17 +49,17 @@ metrics! {
     PROPOSE_REQUESTS = "sheaf_propose_requests_total", Counter, [], "Client writes that were proposed.";
     PROPOSE_ENTRIES = "sheaf_propose_entries_total", Counter, [], "Log entries made of client writes.";
 
-    PROPOSE_BUSY = "sheaf_propose_busy_total", Counter, [], "Client writes refused as busy because the store's memory limit leaves no room.";
+    PROPOSE_BUSY = "sheaf_propose_busy_total", Counter, [], "Client writes refused as busy because the store's memory limit was reached.";
     WRITE_STAGE_SECONDS = "sheaf_write_stage_seconds", Histogram, ["stage"], "Time of a write on its leader: until it is proposed (queue), then durable there (log), then committed (replication), then applied (apply).";
     REQUESTS_DROPPED = "sheaf_requests_dropped_total", Counter, ["reason"], "Requests dropped before they began, because their wait in a queue was or would be too long (late), or because their client had disconnected or timed out (not_awaited).";
     RAFT_ROUNDS = "sheaf_raft_rounds_total", Counter, [], "Rounds of the raft workers.";
     RAFT_ROUND_REGIONS = "sheaf_raft_round_regions_total", Counter, [], "Regions with work in a round of a raft worker, counted once per round.";
     RAFT_MESSAGES_SENT = "sheaf_raft_messages_sent_total", Counter, [], "Raft messages that the raft workers sent.";
     RAFT_MESSAGES_RECEIVED = "sheaf_raft_messages_received_total", Counter, [], "Raft messages that the raft workers received.";
-    RAFT_MESSAGES_REFUSED = "sheaf_raft_messages_refused_total", Counter, ["reason"], "Raft messages that this store refused: it has no such peer, the peer sleeps, its memory limit or its disk leaves no room, the content is invalid, or the sender is no member of the region or was declared lost.";
+    RAFT_MESSAGES_REFUSED = "sheaf_raft_messages_refused_total", Counter, ["reason"], "Raft messages that this store refused: it has no such replica, the replica sleeps, it is out of memory or disk space, the content is invalid, or the sender is not a member of the region or was declared lost.";
     RAFT_LOGS_DIVERGED = "sheaf_raft_logs_diverged_total", Counter, [], "Regions whose log on this store differs from the leader's at the same index and term, or in a committed entry. A disk or memory is faulty, or stores have lost writes.";
-    RAFT_ELECTIONS = "sheaf_raft_elections_total", Counter, [], "Elections that peers of this store started.";
-    RAFT_ELECTIONS_WON = "sheaf_raft_elections_won_total", Counter, [], "Elections that peers of this store won.";
+    RAFT_ELECTIONS = "sheaf_raft_elections_total", Counter, [], "Elections that replicas of this store started.";
+    RAFT_ELECTIONS_WON = "sheaf_raft_elections_won_total", Counter, [], "Elections that replicas of this store won.";
     RAFT_TRANSFERS = "sheaf_raft_transfers_total", Counter, [], "Leader transfers that this store started.";
 
     APPLY_BATCHES = "sheaf_apply_batches_total", Counter, [], "Write batches of the apply workers.";
@@ -73,11 +73,11 @@ metrics! {
     READ_INDEX = "sheaf_read_index_total", Counter, [], "Reads answered after a majority confirmed the read index.";
     READ_APPLIED = "sheaf_read_applied_total", Counter, [], "Reads that a replica answered without its leader, because it had applied the state that the client named.";
 
-    READ_CACHE_HITS = "sheaf_read_cache_hits_total", Counter, [], "Reads that have begun from memory alone.";
+    READ_CACHE_HITS = "sheaf_read_cache_hits_total", Counter, [], "Reads that were first attempted from memory, without disk I/O.";
     READ_CACHE_MISSES = "sheaf_read_cache_misses_total", Counter, [], "Reads that went to a disk reader, because the block cache lacked their data or many deleted keys were in their way.";
     KV_LEVEL0_FILES = "sheaf_kv_level0_files", Gauge, [], "Files in level 0 of the KV engine. From 20 on, writes are slowed.";
-    KV_WRITE_STALL_SECONDS = "sheaf_kv_write_stall_seconds_total", Counter, [], "Time for which the KV engine has held writes back, because its compactions or flushes were behind.";
-    KV_DAMAGED_READS = "sheaf_kv_damaged_reads_total", Counter, [], "Reads that have met damaged data on this store.";
+    KV_WRITE_STALL_SECONDS = "sheaf_kv_write_stall_seconds_total", Counter, [], "Time for which the KV engine has stalled writes, because its compactions or flushes were behind.";
+    KV_DAMAGED_READS = "sheaf_kv_damaged_reads_total", Counter, [], "Reads that have found corrupt data on this store.";
     KV_FLUSHES = "sheaf_kv_flushes_total", Counter, [], "Flushes of the KV engine.";
     KV_FLUSH_SECONDS = "sheaf_kv_flush_seconds", Histogram, [], "Time of one flush of the KV engine.";
     KV_UNFLUSHED_BYTES = "sheaf_kv_unflushed_bytes", Gauge, [], "Applied bytes that are not flushed yet; a restart after a crash applies them again.";
@@ -85,25 +85,25 @@ metrics! {
     KV_PENDING_COMPACTION_BYTES = "sheaf_kv_pending_compaction_bytes", Gauge, [], "Estimate of the bytes that the KV engine's compactions still have to rewrite.";
     ENGINE_WRITTEN_BYTES = "sheaf_engine_written_bytes_total", Counter, ["source"], "Bytes that the engines have written to files: log_entries, log_states, log_flushes, log_compactions, data_flushes, data_compactions.";
     BACKGROUND_SHARE = "sheaf_background_share_ratio", Gauge, ["work"], "Share of a thread's time that a background job has taken in the last five seconds: scrub, sizes, expiry, versions, reclaim, snapshots, backup.";
-    TRASH_BYTES = "sheaf_trash_bytes", Gauge, [], "Bytes of removed peers' data that the store keeps for up to an hour.";
+    TRASH_BYTES = "sheaf_trash_bytes", Gauge, [], "Bytes of removed replicas' data that the store keeps for up to an hour.";
 
-    BACKUP_HOLDS = "sheaf_backup_holds_total", Counter, [], "Attempts at the cut of a backup. Each keeps writes waiting for at most 1.5 s.";
-    BACKUP_LAST_SECONDS = "sheaf_backup_last_timestamp_seconds", Gauge, [], "Time that the cluster's last backup shows, in seconds since 1970; 0 if there is none.";
+    BACKUP_HOLDS = "sheaf_backup_holds_total", Counter, [], "Attempts to take a consistent cut for a backup. Each pauses writes for at most 1.5 s.";
+    BACKUP_LAST_SECONDS = "sheaf_backup_last_timestamp_seconds", Gauge, [], "Point in time of the cluster's last backup, in seconds since 1970; 0 if there is none.";
     BACKUP_OVERDUE = "sheaf_backup_overdue", Gauge, [], "Set to 1 if backup_max_age is set, and the last backup is older or missing.";
     BACKUP_PINS = "sheaf_backup_pins", Gauge, [], "Engine snapshots that the store keeps for backups, restores and exports.";
     RESTORE_OPEN = "sheaf_restore_open", Gauge, [], "Set to 1 while a restore has begun and not ended.";
     TXN_LOCK_REQUESTS = "sheaf_txn_lock_requests_total", Counter, [], "Prewrites and requests for pessimistic locks that this store has decided as a leader.";
-    TXN_CONFLICTS = "sheaf_txn_conflicts_total", Counter, [], "Prewrites and requests for pessimistic locks that met a lock or a newer version.";
+    TXN_CONFLICTS = "sheaf_txn_conflicts_total", Counter, [], "Prewrites and requests for pessimistic locks that conflicted with a lock or a newer version.";
     TXN_LOCK_WAITS = "sheaf_txn_lock_waits_total", Counter, [], "Requests that have waited for a lock.";
     TXN_DEADLOCKS = "sheaf_txn_deadlocks_total", Counter, [], "Waits for a lock that were ended because of a deadlock.";
-    TXN_EXPIRED_LOCKS = "sheaf_txn_expired_locks_total", Counter, [], "Locks of dead clients that this store's lock resolver has ended.";
-    TXN_COLLECTED = "sheaf_txn_collected_total", Counter, [], "Old versions and status records of rollbacks that this store has removed as a leader.";
-    TXN_SAFE_POINT_LAG = "sheaf_txn_safe_point_lag_seconds", Gauge, [], "Time by which the removal of old versions is behind the setting version_life.";
+    TXN_EXPIRED_LOCKS = "sheaf_txn_expired_locks_total", Counter, [], "Locks of dead clients that this store's lock resolver has resolved.";
+    TXN_COLLECTED = "sheaf_txn_collected_total", Counter, [], "Old MVCC versions and status records of rollbacks that this store has removed as a leader.";
+    TXN_SAFE_POINT_LAG = "sheaf_txn_safe_point_lag_seconds", Gauge, [], "Time by which MVCC garbage collection is behind the setting version_life.";
 
     SNAPSHOTS_SENT = "sheaf_snapshots_sent_total", Counter, [], "Snapshots sent completely.";
     SNAPSHOTS_RECEIVED = "sheaf_snapshots_received_total", Counter, [], "Snapshots received completely.";
     SNAPSHOTS_FAILED = "sheaf_snapshots_failed_total", Counter, ["side"], "Snapshot transfers that failed, by the side that cancelled them.";
-    SNAPSHOT_CHUNKS_IGNORED = "sheaf_snapshot_chunks_ignored_total", Counter, [], "Snapshot chunks that were ignored because they were repeated, out of order or damaged, or because memory was lacking.";
+    SNAPSHOT_CHUNKS_IGNORED = "sheaf_snapshot_chunks_ignored_total", Counter, [], "Snapshot chunks that were ignored because they were repeated, out of order or corrupt, or because memory was lacking.";
     SNAPSHOT_SENT_BYTES = "sheaf_snapshot_sent_bytes_total", Counter, [], "Bytes of snapshot data sent.";
     SNAPSHOT_RECEIVED_BYTES = "sheaf_snapshot_received_bytes_total", Counter, [], "Bytes of snapshot data received.";
 
@@ -111,32 +111,32 @@ metrics! {
     LEDGER_LIMIT_BYTES = "sheaf_ledger_limit_bytes", Gauge, [], "Bytes of memory that all accounts may reserve together: the setting memory_limit.";
     LEDGER_REFUSED = "sheaf_ledger_refused_total", Counter, ["account"], "Reservations that were refused because of the memory limit, by account.";
 
-    STORE_REGIONS = "sheaf_store_regions", Gauge, [], "Regions with a peer on this store.";
+    STORE_REGIONS = "sheaf_store_regions", Gauge, [], "Regions with a replica on this store.";
     STORE_LEADERS = "sheaf_store_leaders", Gauge, [], "Regions that this store leads.";
     STORE_SUSPECTED = "sheaf_store_suspected_stores", Gauge, [], "Stores that this store suspects to be down.";
-    STORE_UNFIT = "sheaf_store_unfit", Gauge, ["reason"], "Set to 1 while this store should lead no region, for this reason: stopping, clock_off, disk_full, apply_stuck, log_stuck, read_stuck, links_stuck, slow, slow_links, flapping, no_timestamps, damaged, resigned.";
+    STORE_UNFIT = "sheaf_store_unfit", Gauge, ["reason"], "Set to 1 while this store is unfit to lead, for this reason: stopping, clock_off, disk_full, apply_stuck, log_stuck, read_stuck, links_stuck, slow, slow_links, flapping, no_timestamps, damaged, resigned.";
     STORE_OLDEST_WORK_SECONDS = "sheaf_store_oldest_work_seconds", Gauge, ["place"], "Time since the last progress of the oldest work in a kind of thread that waits for the disk, or in a kind of lane.";
     STORE_CLOCK_OFFSET_SECONDS = "sheaf_store_clock_offset_seconds", Gauge, [], "Seconds by which this store's wall clock is ahead of the clocks of a majority of stores; 0 if no majority disagrees with it.";
     STORE_HEARTBEATS_SENT = "sheaf_store_beats_sent_total", Counter, [], "Store heartbeats sent to other stores.";
     STORE_HEARTBEATS_RECEIVED = "sheaf_store_beats_received_total", Counter, [], "Store heartbeats received from other stores.";
-    SLEEPING_PEERS = "sheaf_store_sleeping_peers", Gauge, [], "Peers of this store that sleep, so they have no timer and send nothing.";
-    SLEEPS = "sheaf_store_sleeps_total", Counter, [], "Number of times that a peer of this store fell asleep.";
-    WAKES = "sheaf_store_wakes_total", Counter, [], "Number of times that a peer of this store woke.";
-    SLEEP_OFFERS_FAILED = "sheaf_store_sleep_offers_failed_total", Counter, [], "Number of times that an idle leader could not sleep because a peer did not agree.";
+    SLEEPING_PEERS = "sheaf_store_sleeping_peers", Gauge, [], "Replicas of this store that sleep (hibernate), so they have no timer and send nothing.";
+    SLEEPS = "sheaf_store_sleeps_total", Counter, [], "Number of times that a replica of this store fell asleep.";
+    WAKES = "sheaf_store_wakes_total", Counter, [], "Number of times that a replica of this store woke.";
+    SLEEP_OFFERS_FAILED = "sheaf_store_sleep_offers_failed_total", Counter, [], "Number of times that an idle leader could not sleep because a replica did not agree.";
     SLEEP_COMPARISONS = "sheaf_store_sleep_comparisons_total", Counter, [], "Number of times that this store and another disagreed about sleeping regions and compared them one by one.";
     STORE_AVAILABLE_BYTES = "sheaf_store_available_bytes", Gauge, [], "Free bytes on the device of the data directory.";
     STORE_ROOM_BYTES = "sheaf_store_room_bytes", Gauge, [], "Free bytes beyond the reserve and the needs of flushes and compactions. Without any the store refuses writes.";
     STORE_CAPACITY_BYTES = "sheaf_store_capacity_bytes", Gauge, [], "Size of the device of the data directory.";
-    STORE_LEADERLESS = "sheaf_store_leaderless_regions", Gauge, [], "Regions whose peer on this store knows no leader.";
-    STORE_WITHOUT_MAJORITY = "sheaf_store_regions_without_majority", Gauge, [], "Regions with a peer on this store that have no majority without the stores that it suspects to be down.";
-    STORE_FEW_COPIES = "sheaf_store_regions_with_few_copies", Gauge, [], "Regions with a peer on this store that have fewer copies than wanted without the stores that it suspects to be down, or that have a fault.";
-    STORE_WITHOUT_WRITES = "sheaf_store_regions_without_writes", Gauge, [], "Regions with a peer on this store that take no writes because disks are full or hang.";
+    STORE_LEADERLESS = "sheaf_store_leaderless_regions", Gauge, [], "Regions whose replica on this store knows no leader.";
+    STORE_WITHOUT_MAJORITY = "sheaf_store_regions_without_majority", Gauge, [], "Regions with a replica on this store that have no majority without the stores that it suspects to be down.";
+    STORE_FEW_COPIES = "sheaf_store_regions_with_few_copies", Gauge, [], "Regions with a replica on this store that have fewer replicas than configured without the stores that it suspects to be down, or that have a fault.";
+    STORE_WITHOUT_WRITES = "sheaf_store_regions_without_writes", Gauge, [], "Regions with a replica on this store that accept no writes because disks are full or hang.";
     STORE_SERVING = "sheaf_store_serving", Gauge, [], "Set to 1 from the end of this store's start until it begins to stop.";
     CHECK_FINDINGS = "sheaf_check_findings", Gauge, ["code", "severity"], "Findings of sheaf check in the whole cluster. The placement leader looks for them every 30 s while it is scraped; other stores report 0.";
     SIZE_COUNTS = "sheaf_size_counts_total", Counter, [], "Regions that were read to find their exact size.";
     SIZE_COUNTED_BYTES = "sheaf_size_counted_bytes_total", Counter, [], "Bytes read to find the exact size of regions.";
-    SCRUB_BYTES = "sheaf_scrub_bytes_total", Counter, [], "Bytes that this store has hashed to compare copies.";
-    PEERS_QUARANTINED = "sheaf_peers_quarantined_total", Counter, [], "Damaged peers that this store has put into quarantine.";
+    SCRUB_BYTES = "sheaf_scrub_bytes_total", Counter, [], "Bytes that this store has hashed to compare replicas.";
+    PEERS_QUARANTINED = "sheaf_peers_quarantined_total", Counter, [], "Corrupt replicas that this store has put into quarantine.";
     EXPIRY_SEARCHES = "sheaf_expiry_searches_total", Counter, [], "Regions that their leader has read to find expired values.";
     EXPIRY_REMOVED_BYTES = "sheaf_expiry_removed_bytes_total", Counter, [], "Bytes of expired pairs that this store has removed as a leader.";
     SIZE_SPLITS_WANTED = "sheaf_size_splits_wanted_total", Counter, [], "Reports to placement that a region is too large.";
@@ -150,7 +150,7 @@ metrics! {
     TRANSPORT_FRAMES_RECEIVED = "sheaf_transport_frames_received_total", Counter, ["lane"], "Frames received from other stores.";
     TRANSPORT_MESSAGES_RECEIVED = "sheaf_transport_messages_received_total", Counter, ["lane"], "Messages received from other stores.";
     TRANSPORT_RECEIVED_BYTES = "sheaf_transport_received_bytes_total", Counter, ["lane"], "Encoded bytes of the frames received from other stores.";
-    TRANSPORT_DROPPED = "sheaf_transport_dropped_messages_total", Counter, ["lane", "reason"], "Messages that were dropped because the queue was full, the memory limit left no room, the store was unknown or unreachable, or the message was too large for a frame.";
+    TRANSPORT_DROPPED = "sheaf_transport_dropped_messages_total", Counter, ["lane", "reason"], "Messages that were dropped because the queue was full, the memory limit was reached, the store was unknown or unreachable, or the message was too large for a frame.";
     TRANSPORT_QUEUE_BYTES = "sheaf_transport_queue_bytes", Gauge, ["lane"], "Bytes of messages that are waiting to be sent.";
     TRANSPORT_CONNECTS = "sheaf_transport_connects_total", Counter, ["lane"], "Connections (lanes) opened to other stores.";
     TRANSPORT_FAILURES = "sheaf_transport_failures_total", Counter, ["lane", "how"], "Connections (lanes) to other stores that broke or could not be opened.";
@@ -162,8 +162,8 @@ metrics! {
     PLACEMENT_TRANSACTIONS = "sheaf_placement_transactions_total", Counter, [], "Placement transactions proposed.";
     PLACEMENT_TIMESTAMPS = "sheaf_placement_timestamps_total", Counter, [], "Requests for timestamps that the placement leader has served. Each may take many.";
     PLACEMENT_OPERATIONS = "sheaf_placement_operations_total", Counter, ["kind"], "Operations that placement started.";
-    PLACEMENT_SCRUBS = "sheaf_placement_scrubs_total", Counter, ["verdict"], "Comparisons of a region's copies that placement has ended.";
-    PLACEMENT_DISPUTED = "sheaf_placement_disputed_regions", Gauge, [], "Regions whose copies differed at their last comparison.";
+    PLACEMENT_SCRUBS = "sheaf_placement_scrubs_total", Counter, ["verdict"], "Comparisons of a region's replicas that placement has completed.";
+    PLACEMENT_DISPUTED = "sheaf_placement_disputed_regions", Gauge, [], "Regions whose replicas differed at their last comparison.";
     PLACEMENT_OVERDUE = "sheaf_placement_unverified_regions", Gauge, [], "Regions that were not verified for twice the setting scrub_every.";
     PLACEMENT_LEADER = "sheaf_placement_leader", Gauge, [], "Set to 1 on the store that leads the placement group.";
     PLACEMENT_HOT_SPOTS = "sheaf_placement_hot_spots", Gauge, [], "Stores that are overloaded by requests that no split can divide.";
@@ -188,7 +188,7 @@ metrics! {
     SERVER_ANSWERS_SENT = "sheaf_server_answers_sent_total", Counter, [], "Answers sent in batches.";
 
     PROCESS_CPU_SECONDS = "process_cpu_seconds_total", Counter, [], "User and system CPU time of the process, in seconds.";
-    PROCESS_CPU_WAIT_SECONDS = "sheaf_process_cpu_wait_seconds_total", Counter, [], "Time for which threads of the process were ready to run and waited for a processor, in seconds.";
+    PROCESS_CPU_WAIT_SECONDS = "sheaf_process_cpu_wait_seconds_total", Counter, [], "Time for which threads of the process were ready to run and waited for CPU, in seconds.";
     PROCESS_READ_BYTES = "sheaf_process_disk_read_bytes_total", Counter, [], "Bytes that the process has read from disks, and not from the page cache.";
     PROCESS_WRITTEN_BYTES = "sheaf_process_disk_written_bytes_total", Counter, [], "Bytes that the process has written to disks.";
     PROCESS_RESIDENT_BYTES = "process_resident_memory_bytes", Gauge, [], "Resident memory of the process.";

@@ -192,7 +192,7 @@ impl Receiver {
             return status;
         }
         let store = self.from.0;
-        tracing::warn!(store, "a message of store {store} was damaged on its way: check the network");
+        tracing::warn!(store, "a message of store {store} was corrupted in transit: check the network");
         refuse("damaged", status)
     }
 

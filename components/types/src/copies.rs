@@ -27,18 +27,18 @@ pub struct Copies<'a, F> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Objection {
     #[error(
-        "its copies differ: find the wrong one with `sheaf region verify`, and remove it with `sheaf region remove-peer`"
+        "its replicas differ: find the wrong one with `sheaf region verify`, and remove it with `sheaf region remove-peer`"
     )]
     Disputed,
-    #[error("most of its voters are on silent stores: start those stores")]
+    #[error("most of its voters are on unresponsive stores: start those stores")]
     NoMajority,
-    #[error("most of the voters that it would keep are silent or behind")]
+    #[error("most of the voters that it would keep are unresponsive or behind")]
     NoMajorityLeft,
     #[error("the voters that it would keep cannot reach each other: `sheaf check` names the broken links")]
     Disconnected,
-    #[error("it would keep no copy that is heard, whole and up to date")]
+    #[error("it would keep no replica that is reachable, intact and up to date")]
     LastCopy,
-    #[error("it would have to rely on its copy on store {0}, which is silent, behind or damaged")]
+    #[error("it would have to rely on its replica on store {0}, which is unresponsive, behind or corrupt")]
     Unreliable(StoreId),
     #[error(
         "its replica on store {0} is corrupt and must be replaced first: if that does not happen, start the stores that are \

@@ -102,15 +102,15 @@ impl Reason {
             Reason::ClockOff => {
                 "its wall clock differs from those of most stores: check the time synchronisation of this machine"
             }
-            Reason::DiskFull => "its disk is full: make room on the device of the data directory",
+            Reason::DiskFull => "its disk is full: free up space on the device of the data directory",
             Reason::ApplyStuck => {
-                "its data engine does not finish a write: look at the disk's load and at compactions"
+                "writes of its data engine hang: look at the disk's load and at compactions"
             }
-            Reason::LogStuck => "its disk does not finish a write of the log: check the device",
+            Reason::LogStuck => "its disk hangs on a write of the Raft log: check the device",
             Reason::Resigned => "an operator has drained its leaders",
-            Reason::Damaged => "its data is damaged: check the device",
+            Reason::Damaged => "its data is corrupt: check the device",
             Reason::Slow => "its disk is slow: check the device",
-            Reason::ReadStuck => "its disk does not finish a read: check the device",
+            Reason::ReadStuck => "its disk reads hang: check the device",
             Reason::LinksStuck => "its links carry heartbeats and no entries: check its network, and the MTU",
             Reason::SlowLinks => {
                 "its links are slow: check its network, or set leader_zones if it is far away"

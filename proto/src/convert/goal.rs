@@ -30,7 +30,10 @@ impl TryFrom<wire::Goal> for Goal {
         let leader = Field::from_wire(goal.leader_store_id, "Goal", "leader_store_id")?;
         let goal = Goal::new(all(goal.peers)?, leader);
         if matches!(&goal, Goal::PeersAndLeader(peers, id) if peers.iter().all(|peer| peer.store_id != *id)) {
-            return Err(Error::Inconsistent { message: "Goal", reason: "its leader is none of its peers" });
+            return Err(Error::Inconsistent {
+                message: "Goal",
+                reason: "its leader is not one of its peers",
+            });
         }
         Ok(goal)
     }

@@ -70,7 +70,7 @@ impl TryFrom<wire::LeaderReport> for LeaderReport {
         let region = Region::try_from(required(lead.region, "LeaderReport", "region")?)?;
         let leader = region.find_peer(PeerId(lead.leader_peer_id)).ok_or(Error::Inconsistent {
             message: "LeaderReport",
-            reason: "the leader is no peer of its region",
+            reason: "the leader is not a peer of its region",
         })?;
         Ok(LeaderReport {
             region,

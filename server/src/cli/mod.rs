@@ -38,7 +38,7 @@ enum Verb {
     Start(Box<StartArgs>),
     #[command(flatten)]
     Operate(ctl::Verb),
-    /// Restore keys from the copy that a store keeps of a removed peer.
+    /// Restore keys from the trash, where a store keeps the data of removed replicas.
     #[command(subcommand)]
     Trash(trash::Verb),
     /// Start a cluster on this machine, put load on it, and remove it at the end.
@@ -65,7 +65,7 @@ struct StartArgs {
     /// The address to listen on. Port 0 takes a free port.
     #[arg(long, value_name = "HOST:PORT")]
     addr: Option<String>,
-    /// The address at which others reach this store, if it is another one.
+    /// The address at which others reach this store, if it differs from --addr.
     #[arg(long, value_name = "HOST:PORT")]
     advertise_addr: Option<String>,
     /// All stores that bootstrap the cluster together, or some stores of an existing cluster. It may be repeated.
@@ -74,19 +74,19 @@ struct StartArgs {
     /// Wait for no other store: `sheaf init` then initialises a cluster of this store alone.
     #[arg(long)]
     single: bool,
-    /// The place of this store: zone, rack and host. Copies of a region are kept apart by them. It may be repeated.
+    /// The location of this store: zone, rack and host. Replicas of a region are spread across them. It may be repeated.
     #[arg(long, value_name = "KEY=VALUE,…")]
     labels: Vec<String>,
     /// A TOML file with configuration keys.
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// Any configuration key.
+    /// Set any configuration key.
     #[arg(long = "set", value_name = "KEY=VALUE")]
     set: Vec<String>,
     /// The format of log lines: text or json.
     #[arg(long, value_name = "FORMAT")]
     log_format: Option<String>,
-    /// Speak TLS with the certificates in this directory, which `sheaf cert store` makes.
+    /// Use TLS with the certificates in this directory, which `sheaf cert store` makes.
     #[arg(long, value_name = "DIR")]
     certs: Option<String>,
     /// Check the configuration, the certificates and the data directory, and start nothing.
@@ -106,7 +106,7 @@ struct DemoArgs {
     /// The number of stores.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=9))]
     stores: u8,
-    /// The form of clients' keys: `raw` or `txn`.
+    /// The kind of keys that clients use: `raw` or `txn`.
     #[arg(long, value_enum, default_value_t = ctl::Keys::Raw, hide_possible_values = true)]
     keys: ctl::Keys,
     /// Stop after this time, such as 30s. Default: at Ctrl-C.
@@ -118,7 +118,7 @@ struct DemoArgs {
     /// Kill this store while clients write, and start it again after five seconds.
     #[arg(long, value_name = "ID")]
     kill: Option<u64>,
-    /// Do the same to the store that takes the writes, so that another one has to take over.
+    /// Kill and restart the leader's store, so that another one has to take over.
     #[arg(long, conflicts_with = "kill")]
     kill_leader: bool,
     /// Freeze this store for five seconds while clients write.

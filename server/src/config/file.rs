@@ -19,9 +19,8 @@ pub(super) fn read(path: &Path) -> Result<Vec<(String, String)>> {
             error.span().and_then(|span| text.split('\n').nth(text.get(..span.start)?.matches('\n').count()));
         let is_odd = |letter: &char| letter.is_whitespace() && !letter.is_ascii() || *letter == '\u{200b}';
         match line.and_then(|line| line.chars().find(is_odd)) {
-            Some(odd) => {
-                failed(&error).hint(format!("the line has U+{:04X}, which is no plain space", u32::from(odd)))
-            }
+            Some(odd) => failed(&error)
+                .hint(format!("the line has U+{:04X}, which is not a plain space", u32::from(odd))),
             None => failed(&error),
         }
     })?;

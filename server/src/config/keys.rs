@@ -39,9 +39,9 @@ pub(crate) const CLUSTER_SETTINGS: &[(&str, &str)] = &[
     ("api_version", "`sheaf init --keys` sets it, and it never changes"),
     ("cluster_id", "`sheaf init` chooses it at random"),
     ("cluster_version", "`sheaf upgrade finalize` raises it"),
-    ("voter_count", "`sheaf setting set copies N` sets it"),
-    ("max_replicas", "`sheaf setting set copies N` sets it"),
-    ("replication_factor", "`sheaf setting set copies N` sets it"),
+    ("voter_count", "`sheaf setting set replicas N` sets it"),
+    ("max_replicas", "`sheaf setting set replicas N` sets it"),
+    ("replication_factor", "`sheaf setting set replicas N` sets it"),
 ];
 
 /// All keys, in the order of the documentation.
@@ -107,7 +107,7 @@ pub(crate) const KEYS: &[Key] = &[
         name: "labels",
         default: "none",
         range: "key=value, separated by commas",
-        doc: "Location of the store. Placement keeps the copies of a region apart by `zone`, then `rack`, then `host`.",
+        doc: "Location of the store. Placement keeps the replicas of a region apart by `zone`, then `rack`, then `host`.",
         set: |settings, text| labels(text).map(|labels| settings.labels = labels),
     },
     Key {
@@ -128,7 +128,7 @@ pub(crate) const KEYS: &[Key] = &[
         name: "stores_per_machine",
         default: "none",
         range: "1 to 64",
-        doc: "Stores that share this machine or container. Each takes its part of the cores and the memory for the keys that are `auto`.",
+        doc: "Number of stores that share this machine or container. Each takes its part of the cores and the memory for the keys that are `auto`.",
         set: |settings, text| {
             count(text, 1, 64).map(|count| settings.capacity = settings.capacity.shared_by(count as u64))
         },
@@ -183,7 +183,7 @@ pub(crate) const KEYS: &[Key] = &[
         name: "election_timeout",
         default: "600ms",
         range: "500ms to 60s",
-        doc: "Time without a message from the leader after which a follower on this store campaigns. A follower that has fortified its leader goes by store heartbeats instead.",
+        doc: "Time without a message from the leader after which a follower on this store campaigns. A follower that has promised to support its leader (fortification) uses store heartbeats instead.",
         set: |settings, text| {
             duration(text, 500, 60_000).map(|timeout| settings.store.election_timeout = timeout)
         },
@@ -249,7 +249,7 @@ pub(crate) const KEYS: &[Key] = &[
         name: "reserve_space",
         default: "256MiB",
         range: "0MiB to 1024GiB",
-        doc: "The store takes no new data while its device has less free space than this plus the room for flushes and compactions.",
+        doc: "The store accepts no new data while its device has less free space than this plus the headroom for flushes and compactions.",
         set: |settings, text| size(text, 0, 1 << 40).map(|bytes| settings.store.reserve_bytes = bytes),
     },
     Key {

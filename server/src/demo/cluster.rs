@@ -63,7 +63,7 @@ impl DemoCluster {
     pub(super) fn check(&self) -> Result<()> {
         for store in &self.stores {
             if let Some(status) = store.exit_status() {
-                let text = format!("the store at {} ended: {status}", store.address());
+                let text = format!("the store at {} exited: {status}", store.address());
                 let cause = std::io::Error::other(log_tail(&store.log(), LOG_LINES_SHOWN));
                 return Err(Failure::new(Code::Failed, text).because(&cause));
             }

@@ -53,7 +53,7 @@ pub(super) async fn cause(faults: &[Fault], cluster: &DemoCluster) -> Result<()>
             Fault::Kill(_) | Fault::KillLeader => store.start()?,
             Fault::Pause(_) => store.set_paused(false)?,
         }
-        print_line(&format!("store {id} runs again, and catches up"));
+        print_line(&format!("store {id} has restarted, and is catching up"));
     }
     Ok(())
 }
@@ -64,12 +64,12 @@ pub(super) async fn mend(cluster: &DemoCluster) -> Result<()> {
         if let Some(store) = cluster.find_killed()? {
             let address = store.address();
             print_line(&format!(
-                "the store at {address} has ended, and starts again in {} s",
+                "the store at {address} has exited, and restarts in {} s",
                 FAULT_LENGTH.as_secs()
             ));
             sleep(FAULT_LENGTH).await;
             store.start()?;
-            print_line(&format!("the store at {address} runs again, and catches up"));
+            print_line(&format!("the store at {address} has restarted, and is catching up"));
         }
         sleep(WATCH_INTERVAL).await;
     }

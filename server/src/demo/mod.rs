@@ -38,7 +38,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 pub(crate) fn demo(options: &Options) -> Result<()> {
     if options.keys == Keys::Keyspaces {
         return Err(
-            Failure::new(Code::Usage, "the demo has no keyspaces").hint("say --keys raw or --keys txn")
+            Failure::new(Code::Usage, "the demo has no keyspaces").hint("pass --keys raw or --keys txn")
         );
     }
     let runtime = tokio::runtime::Builder::new_multi_thread()
@@ -83,7 +83,7 @@ async fn show(cluster: &DemoCluster, options: &Options, began: Instant) -> Resul
     if options.store_count >= 3 {
         retry(cluster, async || check_voters(&client).await).await?;
         write_first(cluster, &client).await?;
-        print_line(&format!("first write on three copies after {:.2} s", began.elapsed().as_secs_f64()));
+        print_line(&format!("first write on three replicas after {:.2} s", began.elapsed().as_secs_f64()));
     }
     // The demo's own faults would make the process id stale.
     let victim = cluster.last_pid().filter(|_| options.store_count >= 3 && options.faults.is_empty());
@@ -123,7 +123,7 @@ fn print_guide(addresses: &[String], keys: Keys, victim: Option<u32>) {
     print_line("  sheaf region split 2 --at fruit --yes");
     print_line("  sheaf status");
     print_line(
-        "  sheaf start --data-dir $(mktemp -d) --addr 127.0.0.1:0 --join $SHEAF_CLUSTER  # copies move here\n",
+        "  sheaf start --data-dir $(mktemp -d) --addr 127.0.0.1:0 --join $SHEAF_CLUSTER  # replicas move here\n",
     );
 }
 

@@ -239,7 +239,7 @@ fn check_form(method: &Method, version: Version, headers: &HeaderMap) -> Result<
         return Ok(());
     }
     if method != Method::POST {
-        return Err((StatusCode::METHOD_NOT_ALLOWED, "there is GET, and gRPC"));
+        return Err((StatusCode::METHOD_NOT_ALLOWED, "only GET and gRPC are supported"));
     }
     if version != Version::HTTP_2 {
         return Err((StatusCode::HTTP_VERSION_NOT_SUPPORTED, "gRPC is served over HTTP/2 only"));

@@ -202,7 +202,7 @@ async fn serve_connection(
             }
         }
         () = handshake::lapsed(&state, &caller, &chain) => tracing::debug!("a connection has lost its rights"),
-        () = not_admitted => tracing::debug!("a connection was closed that asked for nothing"),
+        () = not_admitted => tracing::debug!("closed a connection that sent no request"),
         () = unread.timed_out() => tracing::debug!("a connection was closed whose client does not read its answers"),
     }
 }

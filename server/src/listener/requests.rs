@@ -112,7 +112,7 @@ where
         }
         if self.messages == Messages::One {
             let text =
-                format!("the store is busy: it has no room for a request of {message_bytes} bytes now");
+                format!("the store is busy: it has no memory for a request of {message_bytes} bytes now");
             crate::stats::refusals::count_overload(1);
             return Err(Status::unavailable(text));
         }

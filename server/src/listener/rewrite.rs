@@ -246,7 +246,9 @@ impl Plain {
         } else if self.held.grow(bytes.len()) {
             self.last_part.extend_from_slice(bytes);
         } else {
-            return Err(Status::unavailable("the store is busy: it has no room to unpack the request now"));
+            return Err(Status::unavailable(
+                "the store is busy: it has no memory to decompress the request now",
+            ));
         }
         if self.last_part.len() >= PART_BYTES {
             self.parts.push_back(std::mem::take(&mut self.last_part).into_boxed_slice().into());

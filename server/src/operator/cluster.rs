@@ -142,7 +142,7 @@ impl Stores {
         });
         let stuck = self.statuses.iter().filter(|status| !status.obstacle.is_empty());
         let stuck =
-            stuck.map(|status| format!("store {} cannot be emptied: {}", status.record.id, status.obstacle));
+            stuck.map(|status| format!("store {} cannot be drained: {}", status.record.id, status.obstacle));
         let diverged = self.statuses.iter().filter_map(|status| {
             let count = status.load.map_or(0, |load| load.diverged_region_count);
             (count > 0).then(|| {

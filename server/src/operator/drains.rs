@@ -70,7 +70,7 @@ fn summary_of(store: &StoreStatus, peer_count: u64, now: WallTime) -> Option<Ope
     // Splits add peers to a store that drains.
     let total = drain.peer_count.max(left);
     let (moved, elapsed_millis) = (total - left, now.0.saturating_sub(drain.began.0));
-    let progress = format!("{moved} of {total} copies have moved");
+    let progress = format!("{moved} of {total} replicas have moved");
     let (state, reason, eta_millis) = match (left, is_draining(store), store.obstacle.as_str()) {
         (0, _, _) => (OperationState::Done, String::new(), None),
         (_, false, _) => (OperationState::Cancelled, "an operator cancelled it".to_owned(), None),

@@ -48,7 +48,7 @@ pub(crate) async fn split(
             }
             // This text may quote a key, and operations go into bug reports.
             Err(Error::Invalid(_)) => {
-                split.end(Some(OperationState::Failed), "the region cannot be divided in this way");
+                split.end(Some(OperationState::Failed), "the region cannot be split in this way");
             }
             Err(error) => split.end(Some(OperationState::Failed), &error.to_string()),
         }

@@ -66,7 +66,7 @@ pub(super) async fn identity(
             Code::Usage,
             "this store belongs to no cluster, and does not know any other store",
         )
-        .hint("name the stores that bootstrap the cluster with --join a:1,b:2,c:3, or say --single"));
+        .hint("name the stores that bootstrap the cluster with --join a:1,b:2,c:3, or pass --single"));
     }
     state.enter(Phase::WaitingForInit);
     tracing::info!("waiting for `sheaf init`, or for a cluster to join");
@@ -331,7 +331,7 @@ fn failure_of(error: &BootstrapError) -> Failure {
             .because(error)
             .hint("name the stores of one cluster with --join"),
         BootstrapError::WrongRegistration { member, .. } => {
-            Failure::new(Code::Failed, format!("the answer of {} makes no sense", member.address))
+            Failure::new(Code::Failed, format!("the answer of {} is malformed", member.address))
                 .because(error)
         }
     }

@@ -110,7 +110,7 @@ impl Membership for Events {
             let reason = "this store was removed from its cluster and never comes back under its id";
             fatal(self.state.settings.log_format, self.state.data_dir.path(), reason, REMOVED);
         } else if is_news {
-            tracing::warn!(store = %by, others = others.len(), "a store says that this one was removed: it goes on until most of the others say so");
+            tracing::warn!(store = %by, others = others.len(), "a store says that this one was removed: it continues until most of the others say so");
         }
     }
 

@@ -64,7 +64,7 @@ impl Files {
         }
         for loss in losses.into_iter().chain(state.data_dir.restore_marker()) {
             tracing::warn!(
-                "{loss}; the store has written its content anew. No other program may change a data directory"
+                "{loss}; the store has rewritten its content. No other program may change a data directory"
             );
         }
     }

@@ -200,7 +200,7 @@ async fn bind(settings: &Settings, credentials: &Credentials) -> Result<TcpListe
 
 fn check_exposure(settings: &Settings, credentials: &Credentials, address: SocketAddr) -> Result<()> {
     credentials.check(address).map_err(|error| {
-Failure::new(Code::Refused, format!("listen on {}", settings.addr)).because(&error).hint("name certificates with --certs (see `sheaf cert`), or say --insecure where the network is trusted") })
+Failure::new(Code::Refused, format!("listen on {}", settings.addr)).because(&error).hint("name certificates with --certs (see `sheaf cert`), or pass --insecure where the network is trusted") })
 }
 
 fn bind_hint(error: &std::io::Error) -> &'static str {
@@ -230,7 +230,7 @@ fn advertised(settings: &Settings, listener: &TcpListener) -> Result<String> {
     if bound.ip().is_unspecified() {
         return Err(Failure::new(
             Code::Usage,
-            format!("{} is no address that others can reach", settings.addr),
+            format!("{} is not an address that others can reach", settings.addr),
         )
         .hint("name one with --advertise-addr"));
     }
@@ -253,7 +253,7 @@ async fn upkeep(state: Arc<State>) {
 
 /// Ends the process on a panic of any thread: half a store is worse than none.
 fn abort_on_panic(format: LogFormat) {
-    const MESSAGE: &str = "a panic is a defect of sheaf: the process ends";
+    const MESSAGE: &str = "sheaf panicked, which is a bug: the process exits";
     // The default hook would wait for the reader of standard error.
     std::panic::set_hook(Box::new(move |panic| {
         let (thread, backtrace) = (std::thread::current(), Backtrace::capture());
@@ -275,14 +275,14 @@ fn abort_on_panic(format: LogFormat) {
 /// Ends the process of a running store with a failure that says what to do.
 fn fatal(format: LogFormat, path: &Path, message: &str, hint: &str) {
     let message = &match salvage::on_failure(&DataDir::kv_in(path), message) {
-        Some(refusal) => format!("{message}; the damaged file cannot be removed: {refusal}"),
+        Some(refusal) => format!("{message}; the corrupt file cannot be removed: {refusal}"),
         None => message.to_owned(),
     };
     if format == LogFormat::Text {
         // The text of a failure has no time.
-        tracing::error!(reason = message, data_dir = %path.display(), "the store cannot go on");
+        tracing::error!(reason = message, data_dir = %path.display(), "the store cannot continue");
     }
-    end_with(format, &Failure::new(Code::Failed, format!("the store cannot go on: {message}")).hint(hint));
+    end_with(format, &Failure::new(Code::Failed, format!("the store cannot continue: {message}")).hint(hint));
 }
 
 /// Ends the process with a failure, which passes no log filter. In a JSON log it is one line of JSON, or a collector would

@@ -17,7 +17,7 @@ const CONNECTIONS_MIN: u64 = 128;
 /// Returns what to do about a failure of the engines, of which only the text is known.
 pub(super) fn hint_for(failure: &str) -> &'static str {
     if failure.contains(engine::TOO_MANY_FILES) {
-        "the disk is sound: raise the limit of open files (`ulimit -n`, LimitNOFILE= of a systemd unit), and start the store again"
+        "the disk is not at fault: raise the limit of open files (`ulimit -n`, LimitNOFILE= of a systemd unit), and start the store again"
     } else {
         KEEP_DATA
     }

@@ -45,10 +45,14 @@ pub(super) fn run(log: &dyn LogEngine, kv_path: &Path, options: &Options) {
     let (refusal, error) = (remove().err(), errors.lines().next().unwrap_or_default());
     match &refusal {
         None => {
-            tracing::warn!(error, "this store has started anew to remove a damaged file: check its device")
+            tracing::warn!(error, "this store has restarted to remove a corrupt file: check its device")
         }
         Some(reason) => {
-            tracing::error!(error, reason, "a damaged file stays, and may stop this store: replace the store")
+            tracing::error!(
+                error,
+                reason,
+                "a corrupt file could not be removed, and may stop this store: replace the store"
+            )
         }
     }
     ATTEMPT.get_or_init(|| Attempt { suspects, ended: Instant::now(), refusal });
@@ -75,7 +79,7 @@ pub(super) fn due_errors(store: &Store, kv_path: &Path) -> Option<String> {
 
 /// Replaces this process by one with the same arguments. To the data that is a crash. Returns only if it fails.
 pub(super) fn restart(errors: &str) {
-    tracing::error!(error = errors, "a file of the data is damaged: this store starts anew to remove it");
+    tracing::error!(error = errors, "a data file is corrupt: restarting the store to remove it");
     spool::flush_all();
     // An upgrade may have replaced the file of the program.
     let program = env::current_exe()
@@ -84,7 +88,7 @@ pub(super) fn restart(errors: &str) {
         .unwrap_or_else(|| PathBuf::from("/proc/self/exe"));
     let error =
         Command::new(program).args(env::args_os().skip(1)).env(VARIABLE, errors.replace('\0', " ")).exec();
-    tracing::error!(%error, "this store cannot start itself anew");
+    tracing::error!(%error, "this store cannot restart itself");
 }
 
 fn suspects_of(kv_path: &Path, errors: &str) -> Suspects {

@@ -57,7 +57,7 @@ impl Signals {
             .map_err(|error| Failure::new(Code::Failed, "listen for SIGHUP").because(&error))?;
         tokio::spawn(async move {
             while hangups.recv().await.is_some() {
-                tracing::info!("SIGHUP is ignored: a store reads new certificates by itself");
+                tracing::info!("SIGHUP is ignored: a store reads new certificates automatically");
             }
         });
         if ends_with_parent {

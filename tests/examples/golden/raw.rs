@@ -138,7 +138,7 @@ impl Writer {
         let merge = format!("region merge {} --yes", self.client.find_region(key(300)).await?.id);
         self.cluster.sheaf(&merge, 0).await?;
         self.cluster.sheaf(&merge, 0).await?;
-        self.golden.expect("op list --ended", &["is to absorb"]);
+        self.golden.expect("op list --ended", &["merge region"]);
         Ok(())
     }
 
@@ -150,7 +150,7 @@ impl Writer {
         self.cluster.sheaf(&format!("region pin {id} --yes"), 0).await?;
         let end = format!("until `sheaf region unpin {id}`");
         self.golden.expect(&format!("region show {id}"), &[&end]);
-        self.golden.expect("region pins", &["split", "copies", "leader"]);
+        self.golden.expect("region pins", &["split", "replicas", "leader"]);
         Ok(())
     }
 

@@ -189,6 +189,6 @@ async fn leave_quarantine(cluster: &mut Cluster, region_id: u64) -> Result<()> {
             (0..2).try_for_each(|at| cluster.signal(at, rustix::process::Signal::STOP))
         });
     stopped.with_context(|| format!("{verified:?}"))?;
-    ensure!(!has_words("this peer ends"), "the peer was removed too early: run this again");
+    ensure!(!has_words("it was removed from its region"), "the peer was removed too early: run this again");
     (0..3).try_for_each(|at| cluster.kill(at))
 }

@@ -168,7 +168,7 @@ async fn no_forgery_of_another_store_in_its_own_name_is_believed() -> Result<()>
     }
     assert!(target.cluster.get(0, "/metrics").await?.contains("reason=\"stranger\""));
     let refusals = [
-        "store 77 store Placement/ChangeSettings role of intruder = operator refused: store 77 is no member",
+        "store 77 store Placement/ChangeSettings role of intruder = operator refused: store 77 is not a member",
         "store 77 store Placement/SetStoreState store",
         "store 77 store Placement/SplitRegion region 2 refused",
     ];

@@ -149,7 +149,7 @@ async fn a_backup_outlasts_errors_and_a_request_that_hangs() -> Result<()> {
         if request.starts_with("GET") { Reply::Served } else { Reply::Error(403, "AccessDenied") }
     });
     let said = bucket.run(&cluster, "restore --replace --yes", 0).await?.error;
-    ensure!(said.contains("takes no write") && !said.contains("Retrying"), "{said}");
+    ensure!(said.contains("is read-only") && !said.contains("Retrying"), "{said}");
     Ok(())
 }
 

@@ -54,7 +54,7 @@ async fn a_restore_names_both_clusters_and_the_keys_that_go_and_come() -> Result
     target.sheaf(&format!("{restore} --yes --expect-cluster {own} --expect-origin {origin}"), 0).await?;
     assert_eq!(sum(&target).await?, sum(&source).await?);
     fs::remove_file(&chunks(repository_of(&source))[0])?;
-    ensure!(target.sheaf(&format!("{restore} --dry-run"), 1).await?.error.contains("is damaged"));
+    ensure!(target.sheaf(&format!("{restore} --dry-run"), 1).await?.error.contains("is corrupt"));
     Ok(())
 }
 
@@ -78,7 +78,7 @@ async fn a_backup_that_cannot_fit_deletes_nothing() -> Result<()> {
     })
     .await?;
     let refused = target.sheaf(&format!("{restore} --yes"), 5).await?;
-    ensure!(refused.error.contains("the stores have room for"), "{refused:?}");
+    ensure!(refused.error.contains("the stores have space for"), "{refused:?}");
     assert_eq!(sum(&target).await?.total_pairs, 1);
     Ok(())
 }

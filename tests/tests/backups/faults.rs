@@ -89,7 +89,7 @@ async fn a_full_target_fails_the_backup_which_goes_on_once_there_is_room() -> Re
     let ended = end(command.spawn()?, 0).await?;
     let is_shown = |words: &&str| ended.output.contains(*words) || ended.error.contains(*words);
     ensure!(
-        ["No space left", "failed with 1", "unfinished", "resumed", "Sound: 1 backup"].iter().all(is_shown),
+        ["No space left", "failed with 1", "unfinished", "resumed", "Intact: 1 backup"].iter().all(is_shown),
         "{ended:?}"
     );
     Ok(())
@@ -119,7 +119,7 @@ async fn damaged_objects_are_named_and_never_restored() -> Result<()> {
         );
     }
     ensure!(
-        target.sheaf(&format!("backup restore {repository} --yes"), 1).await?.error.contains("is damaged")
+        target.sheaf(&format!("backup restore {repository} --yes"), 1).await?.error.contains("is corrupt")
     );
     target.sheaf("backup abandon --yes", 0).await?;
 

@@ -76,7 +76,7 @@ async fn a_backup_shows_one_instant_during_splits_merges_moves_and_with_a_store_
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_backup_gets_its_instant_with_the_command_or_a_leader_100_ms_away() -> Result<()> {
-    for (keys, shown) in [(KeyMode::Raw, "It shows one instant"), (KeyMode::Txn, "It shows one snapshot")] {
+    for (keys, shown) in [(KeyMode::Raw, "It is consistent as of"), (KeyMode::Txn, "It is a snapshot")] {
         let cluster = Cluster::start(Options { keys, has_wires: true, ..Options::default() }).await?;
         cluster.settle(3).await?;
         cluster.split_at(&["f", "l"].map(str::to_owned)).await?;

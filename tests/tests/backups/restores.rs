@@ -16,9 +16,9 @@ async fn three_stores_are_restored_to_one_and_to_five() -> Result<()> {
     client.put(&b"\0\xff"[..], "").await?;
     client.put_with_ttl("mortal", "it", HOUR).await?;
     let created = source.sheaf(&format!("backup create {repository}"), 0).await?.output;
-    ensure!(created.contains("2,050 keys") && created.contains("It shows one instant"), "{created}");
+    ensure!(created.contains("2,050 keys") && created.contains("It is consistent as of"), "{created}");
     let again = source.sheaf(&format!("backup create {repository} --per-region"), 0).await?.output;
-    ensure!(again.contains("Uploaded 0 B") && again.contains("NOT show one instant"), "{again}");
+    ensure!(again.contains("Uploaded 0 B") && again.contains("NOT consistent across regions"), "{again}");
     alone(&format!("backup prune {repository} --keep-last 1 --yes"), 0).await?;
 
     for stores in [1, 5] {
@@ -141,8 +141,8 @@ async fn bad_input_is_named() -> Result<()> {
         (format!("prune {repository} --keep-last 0 --yes"), 2, "--keep-last"),
         (format!("create {repository} --rate 32"), 2, "write a unit"),
         (format!("restore {repository} --from b --to a --yes"), 2, "not before"),
-        ("list ftp://vault".to_owned(), 2, "cannot lie at ftp://"),
-        (format!("list s3://vault/prod {endpoint}"), 2, "no keys for S3"),
+        ("list ftp://vault".to_owned(), 2, "cannot use the scheme ftp://"),
+        (format!("list s3://vault/prod {endpoint}"), 2, "no credentials for S3"),
         (format!("list s3://id:hush@vault/prod {endpoint}"), 2, "neither credentials"),
     ] {
         let error = end(spawn(&format!("backup {line}"), &cluster_variable(&cluster))?, code).await?.error;

@@ -66,7 +66,7 @@ async fn a_cluster_does_not_change_its_keys() -> Result<()> {
     let address = &cluster.addresses()[0];
     let again = Verb::run(&["init", "--addr", address]).await?;
     assert_eq!(again.code, Some(0), "{again:?}");
-    assert!(again.output.contains("was initialized before"), "{again:?}");
+    assert!(again.output.contains("is already initialized"), "{again:?}");
     let refused = Verb::run(&["init", "--addr", address, "--keys", "keyspaces"]).await?;
     assert_eq!(refused.code, Some(5), "{refused:?}");
     assert!(refused.error.contains("--keys raw"), "what it has: {refused:?}");

@@ -97,7 +97,7 @@ async fn changes_of_peers_that_cannot_be_are_refused() -> Result<()> {
         check_refused(&cluster, delayed, Code::FailedPrecondition, &words).await?;
     }
     let invented = move_to(&[with[0], with[1], without], ChangeTerms { change_id: 1 << 60, ..any });
-    check_refused(&cluster, invented, Code::InvalidArgument, &["never given out".to_owned()]).await?;
+    check_refused(&cluster, invented, Code::InvalidArgument, &["never allocated".to_owned()]).await?;
 
     let drain = |is_undone| DrainRequest { store_id: without, is_undone };
     cluster.operate(async |mut admin| admin.drain(drain(false)).await).await?;

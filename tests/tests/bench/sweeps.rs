@@ -54,8 +54,8 @@ async fn reports_are_compared_and_exported_unless_they_do_not_fit() -> Result<()
         ("compare D/a.json D/a.json", 0, "within the noise"),
         ("compare D/a.json D/b.json", 0, "differs in client: none → no sessions"),
         ("compare D/a.json D/c.json", 5, "requests: put → get"),
-        ("compare D/a.json D/cut.json", 1, "it is cut off"),
-        ("report D/a.json D/cut.json --html D/never.html", 1, "it is cut off"),
+        ("compare D/a.json D/cut.json", 1, "it is truncated"),
+        ("report D/a.json D/cut.json --html D/never.html", 1, "it is truncated"),
         ("report D/a.json --csv D/a.json", 2, "named twice"),
         (
             "report D/a.json D/c.json --html D/page.html --csv D/seconds.csv --csv-runs D/runs.csv --hdr D/log.hlog",

@@ -112,7 +112,7 @@ async fn even_a_paused_store_ends_with_a_generator_that_is_killed() -> Result<()
 async fn a_store_that_cannot_start_is_named_with_its_log() -> Result<()> {
     let error = Bench::run("put --spawn 1 --store-set colour=red", 1).await?;
     assert!(
-        error.as_str().is_some_and(|error| error.contains("has ended") && error.contains("colour")),
+        error.as_str().is_some_and(|error| error.contains("has exited") && error.contains("colour")),
         "{error}"
     );
     Ok(())

@@ -44,7 +44,7 @@ async fn names(cluster: &Cluster, code: &str, stores: Option<&[u64]>) -> Result<
         let is_it = |problem: &Value| {
             problem["code"] == code && stores.is_none_or(|stores| problem["stores"] == json!(stores))
         };
-        let is_noise = |problem: &Value| problem["what"].to_string().contains("processor");
+        let is_noise = |problem: &Value| problem["what"].to_string().contains("CPU");
         ensure!(
             problems.iter().any(is_it) && problems.iter().all(|problem| is_it(problem) || is_noise(problem)),
             "{answer}"
@@ -143,6 +143,8 @@ async fn counts_and_dry_runs_agree_with_the_regions() -> Result<()> {
     })
     .await?;
     cluster.sheaf("region split 2 --at z --dry-run", 5).await?;
-    assert!(cluster.sheaf("region lead 2 --on 1 --dry-run", 0).await?.output.contains("This holds for 1h"));
+    assert!(
+        cluster.sheaf("region lead 2 --on 1 --dry-run", 0).await?.output.contains("will be pinned for 1h")
+    );
     Ok(())
 }

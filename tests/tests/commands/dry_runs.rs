@@ -37,7 +37,12 @@ async fn a_dry_init_checks_the_stores_and_initialises_nothing() -> Result<()> {
     let _second = start(folder.path(), &second, &join)?;
     // One of them forwards the request to the other.
     for address in [&first, &second] {
-        prints(&format!("init --addr {address} --keys keyspaces --dry-run"), 0, "begins on 2 stores").await?;
+        prints(
+            &format!("init --addr {address} --keys keyspaces --dry-run"),
+            0,
+            "creates a cluster on 2 stores",
+        )
+        .await?;
     }
     prints(&format!("init --addr {first}"), 0, "is initialized").await?;
     prints(&format!("init --addr {first} --keys keyspaces --dry-run"), 5, "never changes").await
@@ -66,10 +71,14 @@ async fn a_terminal_asks_before_a_change_and_only_yes_makes_it() -> Result<()> {
 async fn a_single_store_waits_for_init() -> Result<()> {
     let (folder, address) = (tempfile::tempdir()?, tests::free_address()?);
     let _store = start(folder.path(), &address, &[])?;
-    prints(&format!("init --addr {address} --dry-run"), 0, "begins on 1 store").await?;
+    prints(&format!("init --addr {address} --dry-run"), 0, "creates a cluster on 1 store").await?;
     prints(&format!("init --addr {address}"), 0, "is initialized").await?;
-    prints(&format!("init --addr {address} --wait-for 2 --timeout 1s"), 7, "before 2 stores had their copies")
-        .await
+    prints(
+        &format!("init --addr {address} --wait-for 2 --timeout 1s"),
+        7,
+        "before 2 stores had their replicas",
+    )
+    .await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -110,7 +119,7 @@ async fn a_dry_run_gets_the_refusal_of_the_real_run() -> Result<()> {
         ("setting set leader_zones moon", "no store is in zone"),
         (far_merge.as_str(), "are not neighbours"),
         ("role revoke operator", "the last operator"),
-        ("store forget 1", "is alive and has peers"),
+        ("store forget 1", "is alive and has replicas"),
     ] {
         // A new placement leader needs the reports of all stores before it judges them.
         eventually(line, END_TIMEOUT, async || {

@@ -158,7 +158,7 @@ async fn hanging_disks_degrade_a_cluster_and_then_stop_its_writes() -> Result<()
     client.put("key", "value").await?;
     let one = Reports {
         verdict: "degraded",
-        words: "The disk does not finish a write on store ",
+        words: "Disk writes hang on store ",
         codes: &["few-copies", "unfit"],
         failed_check: Some("disk-responds"),
         series: &[FEW_COPIES, "sheaf_store_unfit{reason=\"log_stuck\"}"],
@@ -169,7 +169,7 @@ async fn hanging_disks_degrade_a_cluster_and_then_stop_its_writes() -> Result<()
     let pending = tokio::spawn(async move { client.put("key", "other").await });
     let most = Reports {
         verdict: "unavailable",
-        words: "1 of 1 regions cannot be written. The disk does not finish a write on stores ",
+        words: "1 of 1 regions cannot be written. Disk writes hang on stores ",
         codes: &["no-writes", "unfit"],
         failed_check: Some("disk-responds"),
         series: &[FEW_COPIES, WITHOUT_WRITES],
@@ -192,7 +192,7 @@ async fn a_data_engine_that_stalls_degrades_a_cluster() -> Result<()> {
     machines.set_data_hangs(2, true)?;
     let stuck = Reports {
         verdict: "degraded",
-        words: "The data engine does not finish a write on store ",
+        words: "Writes of the data engine hang on store ",
         codes: &["few-copies", "unfit"],
         failed_check: Some("disk-responds"),
         series: &[FEW_COPIES, "sheaf_store_unfit{reason=\"apply_stuck\"}"],
@@ -223,7 +223,7 @@ async fn a_store_that_opens_or_closes_its_data_says_so_and_degrades_a_cluster() 
     let says = async |verb: &str, code, text| prints(&format!("{verb} --addr {address}"), code, text).await;
     let absent = Reports {
         verdict: "degraded",
-        words: "fewer copies",
+        words: "fewer replicas",
         codes: &["few-copies"],
         failed_check: None,
         series: &[FEW_COPIES],
@@ -349,7 +349,7 @@ async fn damaged_data_fails_the_reads_of_a_lone_store() -> Result<()> {
     let series = &[FEW_COPIES, "sheaf_store_unfit{reason=\"damaged\"}"];
     let damaged = Reports {
         verdict: "unavailable",
-        words: "1 of 1 regions may fail reads. Data is damaged on store 1.",
+        words: "1 of 1 regions may fail reads. Data is corrupt on store 1.",
         codes: &["no-reads", "damaged"],
         failed_check: Some("data-undamaged"),
         series,
@@ -373,7 +373,7 @@ async fn lost_stores_degrade_a_cluster_and_then_take_its_majority() -> Result<()
     cluster.kill(2)?;
     let one = Reports {
         verdict: "degraded",
-        words: "1 of 1 has fewer copies than wanted",
+        words: "1 of 1 has fewer replicas than configured",
         codes: &["few-copies", "down"],
         failed_check: None,
         series: &[FEW_COPIES],
@@ -462,7 +462,7 @@ async fn one_store_that_waits_for_others_is_degraded() -> Result<()> {
     let cluster = Cluster::start(Options { stores: 1, ..Options::default() }).await?;
     let alone = Reports {
         verdict: "degraded",
-        words: "The cluster has 1 store for 3 copies: add 2 more.",
+        words: "The cluster has 1 store for 3 replicas: add 2 more.",
         codes: &["few-copies"],
         failed_check: None,
         series: &[FEW_COPIES],
@@ -492,14 +492,14 @@ async fn one_copy_is_healthy_by_choice_but_not_after_a_recovery() -> Result<()> 
         stream.read_to_string(&mut page).await?;
         ensure!(page.contains(words), "{page}");
     }
-    says("init --wait-for 1", 0, "Every region has its copies, on 1 store.").await?;
+    says("init --wait-for 1", 0, "Every region has its replicas, on 1 store.").await?;
     says("status", 0, "Healthy. Every region can be read and written. No store may fail: the cluster")
         .await?;
     says("check --only regions", 0, "Nothing needs attention").await?;
     says("region list", 0, "1 of 1").await?;
 
     let mut joined = Vec::new();
-    for (count, words) in [(2, "only 1 of its 3 copies, on 2 stores."), (3, "its copies, on 3 stores.")] {
+    for (count, words) in [(2, "only 1 of its 3 replicas, on 2 stores."), (3, "its replicas, on 3 stores.")] {
         joined.push(start(folder.path(), &tests::free_address()?, std::slice::from_ref(&first))?);
         says(&format!("init --wait-for {count}"), 0, words).await?;
     }
@@ -508,7 +508,8 @@ async fn one_copy_is_healthy_by_choice_but_not_after_a_recovery() -> Result<()> 
     let plan = folder.path().join("plan.json").display().to_string();
     says(&format!("recover plan --out {plan}"), 0, "").await?;
     says(&format!("recover apply {plan} --yes"), 0, "").await?;
-    says("status", 0, "Degraded. Every region can be read and written, but 1 of 1 has fewer copies").await?;
-    says("status", 0, "1 store for 3 copies").await?;
-    says("check --only regions", 11, "fewer copies").await
+    says("status", 0, "Degraded. Every region can be read and written, but 1 of 1 has fewer replicas")
+        .await?;
+    says("status", 0, "1 store for 3 replicas").await?;
+    says("check --only regions", 11, "fewer replicas").await
 }

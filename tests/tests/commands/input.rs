@@ -46,7 +46,7 @@ async fn every_command_takes_the_same_spellings() -> Result<()> {
     let listed = sheaf("region list --problem", &["large, few-copies,", "--addr", &list], 0).await?;
     assert!(listed.output.starts_with("1 region,"), "{listed:?}");
     let checked = sheaf("check --only", &[" security, regions ,", "--addr", &list], 11).await?;
-    assert!(checked.output.contains("fewer copies"), "{checked:?}");
+    assert!(checked.output.contains("fewer replicas"), "{checked:?}");
     let bench = "bench put --keys 10 --rate 20 --warmup 0 --allow-debug --quiet -o json --errors-max 1";
     let report = sheaf(bench, &["--duration", "0.2 s", "--value-size", "1 kib", "--addr", &list], 0).await?;
     assert_eq!(serde_json::from_str::<serde_json::Value>(&report.output)?["meta"]["value_bytes"], 1_024);

@@ -33,7 +33,7 @@ fn has_answered(noun: &str, ended: &Verb) -> bool {
         "history" => has_answer && ended.output.contains("are missing") == (ended.code != DONE),
         // They read files, or ask the live stores themselves, so their answers have no age.
         "cert" | "recover" | "explain" | "version" => has_answer,
-        _ => has_answer && ended.output.contains("last heard placement at"),
+        _ => has_answer && ended.output.contains("last reached placement at"),
     }
 }
 
@@ -127,7 +127,7 @@ async fn a_store_that_does_not_know_all_regions_shows_its_own() -> Result<()> {
     cluster.spawn(last)?;
     eventually("its answer", END_TIMEOUT, async || {
         let output = cluster.sheaf("status", 10).await?.output;
-        ensure!(output.contains("only the regions of which it has a copy"), "{output}");
+        ensure!(output.contains("only the regions of which it has a replica"), "{output}");
         Ok(())
     })
     .await?;

@@ -78,7 +78,7 @@ async fn a_split_has_an_id_and_outlasts_its_command() -> Result<()> {
     cluster.settle(3).await?;
     cluster.sheaf("region split 2 --at m --yes", 0).await?;
     let listed = cluster.sheaf("op list --ended --region 2", 0).await?.output;
-    assert!(listed.lines().any(|line| line.contains("to be split") && line.contains("done")), "{listed}");
+    assert!(listed.lines().any(|line| line.contains("split region") && line.contains("done")), "{listed}");
 
     cluster.kill(1)?;
     cluster.kill(2)?;
@@ -108,8 +108,8 @@ async fn ended_operations_are_listed_in_their_order_with_the_cause_of_a_failure(
         )
     };
     assert_eq!(list("op").await?.split_whitespace().nth(2), Some(change_id.to_string().as_str()));
-    assert!(list("cause").await?.contains("cannot be divided"));
-    assert!(!list("waits-for").await?.contains("cannot be divided"));
+    assert!(list("cause").await?.contains("cannot be split"));
+    assert!(!list("waits-for").await?.contains("cannot be split"));
     Ok(())
 }
 
@@ -139,7 +139,8 @@ async fn a_move_and_a_drain_show_their_progress_and_outlast_ctrl_c() -> Result<(
         command.prints(is_under_way).await?;
         let printed = command.interrupt().await?;
         println!("{printed}");
-        let (_, id) = printed.trim().split_once("goes on: sheaf op wait ").context("the next command")?;
+        let (_, id) =
+            printed.trim().split_once("is still running: sheaf op wait ").context("the next command")?;
         assert_eq!(cluster.json(&format!("op show {id}"), 0).await?["state"], "running");
         waits.push(format!("op wait {id}"));
     }

@@ -70,8 +70,8 @@ async fn only_causes_that_need_an_operator_end_the_restarts_of_the_unit() -> Res
 #[tokio::test]
 async fn no_flag_can_break_a_generated_manifest() -> Result<()> {
     for (flag, value, words) in [
-        ("--name", "My_Store", "small letters"),
-        ("--namespace", "a\nb", "small letters"),
+        ("--name", "My_Store", "lowercase letters"),
+        ("--namespace", "a\nb", "lowercase letters"),
         ("--image", "a\" b", "an image has only"),
         ("--stores", "2", "3..=200"),
         ("--memory", "4MiB", "at least 512MiB"),

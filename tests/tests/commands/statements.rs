@@ -43,7 +43,7 @@ async fn the_status_after_a_wait_shows_what_the_wait_has_said() -> Result<()> {
         cluster.add_store()?;
     }
     let waited = cluster.sheaf("init --wait-for 3", 0).await?.output;
-    ensure!(waited.contains("Every region has its copies, on 3 stores"), "{waited}");
+    ensure!(waited.contains("Every region has its replicas, on 3 stores"), "{waited}");
     let status = cluster.json("status", 0).await?;
     assert_eq!(column(&status, "stores", "regions")?, [1, 1, 1]);
     assert_eq!(column(&status, "stores", "leads")?.iter().sum::<u64>(), 1);
@@ -99,7 +99,7 @@ async fn the_verbs_of_keys_say_what_is_missing_and_what_they_did() -> Result<()>
 
     let absent = cluster.sheaf("key delete nope --yes", 0).await?;
     let id = cluster.client().await?.cluster_id();
-    let said = format!("key \"nope\" does not exist, so there is nothing to delete\nThe cluster is {id}.\n");
+    let said = format!("key \"nope\" does not exist, so there is nothing to delete\nTarget cluster: {id}\n");
     assert_eq!(absent.error, said);
     assert_eq!(absent.output, "key \"nope\" does not exist\n");
     assert_eq!(cluster.sheaf("key delete k100 --yes", 0).await?.output, "key \"k100\" is deleted\n");

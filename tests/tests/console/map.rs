@@ -23,7 +23,7 @@ async fn shows_only_alarms(browser: &mut Browser) -> Result<()> {
     browser.shows("header.unavailable", "answers from memory").await?;
     for colour in COLOURS {
         browser.go_to(&format!("#/?colour={colour}")).await?;
-        browser.shows("#map .legend", &format!("no {colour}").replace("no state", "sound")).await?;
+        browser.shows("#map .legend", &format!("no {colour}").replace("no state", "healthy")).await?;
         browser
             .shows("#map-cells:has(.is-unavailable):not(:has(path:not(.is-unavailable, .is-down)))", "")
             .await?;
@@ -72,9 +72,9 @@ async fn fifty_regions_show_a_hot_spot_a_split_a_move_and_kills() -> Result<()> 
     // The stores of the zone c are the last two rows.
     browser.press(&["Home"]).await?;
     browser.press(&["ArrowDown"; 5][..if to > from { 5 } else { 4 }]).await?;
-    browser.shows("#map-detail", &format!("store {to}: no copy")).await?;
+    browser.shows("#map-detail", &format!("store {to}: no replica")).await?;
     cluster.sheaf(&format!("region move {} --from {from} --to {to} --yes", first.id), 0).await?;
-    browser.shows("#map-detail", &format!("store {to}: sound; 1 copy")).await?;
+    browser.shows("#map-detail", &format!("store {to}: healthy; 1 replica")).await?;
 
     browser.drag("#map-cells", 10.5 / 51.0, 19.5 / 51.0).await?;
     browser.shows("#map p", "10 of 51 regions").await?;
@@ -83,14 +83,14 @@ async fn fifty_regions_show_a_hot_spot_a_split_a_move_and_kills() -> Result<()> 
 
     cluster.kill(3)?;
     browser.shows("#map-cells:has(.is-down):has(.is-few-copies):has(.is-sound):has(.is-leading)", "").await?;
-    browser.shows("header.degraded", "fewer copies").await?;
+    browser.shows("header.degraded", "fewer replicas").await?;
     browser.shows("#stores .unavailable", &cluster.addresses()[3]).await?;
     browser.shows("#heat .gap", &format!("store {other} are missing")).await?;
     browser.look("fifty-degraded").await?;
 
     [1, 2, 4, 5].into_iter().try_for_each(|at| cluster.kill(at))?;
     shows_only_alarms(&mut browser).await?;
-    browser.shows(".totals", "– in all copies").await?;
+    browser.shows(".totals", "– in all replicas").await?;
     browser.look("fifty-unavailable").await?;
     browser.set_screen((DESKTOP.0, 630), "dark").await?;
     browser.take_picture("console-unavailable.png").await?;

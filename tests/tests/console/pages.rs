@@ -45,7 +45,7 @@ async fn each_page_has_an_address_names_its_commands_and_needs_no_majority() -> 
         (cluster.store_id(0).await?, cluster.operations().await?.last().context("a transfer")?.id);
     let backup =
         cluster.json("status", 0).await?["last_backup"]["id"].as_str().context("a backup")?.to_owned();
-    let transfer = format!("region 2 is to be led by store {own}");
+    let transfer = format!("transfer the leader of region 2 to store {own}");
     let version = format!("Cluster version {}", types::ClusterVersion::LATEST);
     // Each address with a section, and with words that both it and the commands have.
     let pages = [
@@ -88,7 +88,7 @@ async fn each_page_has_an_address_names_its_commands_and_needs_no_majority() -> 
         (&pages[3].1, "#region", "no-majority"),
         (&pages[4].1, "#operation", "is not known now"),
         (&pages[7].1, "#backups", &backup),
-        (&pages[8].1, "#upgrade", "silent"),
+        (&pages[8].1, "#upgrade", "unresponsive"),
         (&pages[0].1, "#map-cells .is-unavailable", ""),
     ] {
         browser.go_to(hash).await?;

@@ -37,13 +37,13 @@ async fn the_tour_runs_measures_splits_and_moves() -> Result<()> {
             folder.path(),
             &format!("{exports}\nsheaf region pins --no-header --columns from,pin,stores"),
         )?;
-        let wanted = r#""" copies 1,2,4 "" leader 4 "a" split "a" copies 2,3,4 "a" leader 4 "b" split"#;
+        let wanted = r#""" replicas 1,2,4 "" leader 4 "a" split "a" replicas 2,3,4 "a" leader 4 "b" split"#;
         ensure!(rows.split_whitespace().filter(|word| *word != "-").eq(wanted.split(' ')), "{rows}");
         Ok(())
     })
     .await?;
     let ended = shell(folder.path(), &format!("{exports}\nsheaf op list --ended"))?;
-    ensure!(ended.matches("region 2 is to be split").count() >= 2, "{ended}");
+    ensure!(ended.matches("split region 2").count() >= 2, "{ended}");
     Ok(())
 }
 

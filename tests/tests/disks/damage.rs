@@ -65,7 +65,7 @@ async fn damage_table(
     let mut damaged: Option<PathBuf> = None;
     eventually("the store to find the damage", TIMEOUT, async || {
         let is_gone = damaged.as_ref().is_none_or(|table| !table.exists());
-        if cluster.log(at).contains("this store starts anew to remove it") {
+        if cluster.log(at).contains("restarting the store to remove it") {
             return Ok(());
         } else if is_gone {
             let tables = files(cluster, at, "sst")?;
@@ -76,7 +76,7 @@ async fn damage_table(
         bail!("it has not")
     })
     .await?;
-    await_log(cluster, at, "this store has started anew to remove a damaged file").await
+    await_log(cluster, at, "this store has restarted to remove a corrupt file").await
 }
 
 async fn read_all(client: &Client, key_count: u64, value_bytes: usize) -> Result<()> {
@@ -108,7 +108,7 @@ pub(super) async fn await_soundness(cluster: &Cluster) -> Result<()> {
     eventually("three equal copies", TIMEOUT, async || {
         for region in cluster.regions().await?.into_iter().filter_map(|view| view.region) {
             let said = cluster.sheaf(&format!("region verify {}", region.id), 0).await?.output;
-            ensure!(said.contains("is sound: its 3 copies are equal"), "{said}");
+            ensure!(said.contains("is healthy: its 3 replicas are equal"), "{said}");
         }
         Ok(())
     })
@@ -127,7 +127,7 @@ async fn the_scrub_finds_bad_blocks_and_three_stores_repair_them_under_load() ->
         await_soundness(&cluster).await?;
     }
     let events = cluster.sheaf("events", 0).await?.output;
-    ensure!(events.contains("is damaged, and 2 copies are sound"), "{events}");
+    ensure!(events.contains("is corrupt, and 2 replicas are healthy"), "{events}");
     let listed = cluster.json("region list", 0).await?;
     ensure!(listed["regions"][0]["verified"].is_string(), "{listed}");
     load.finish().await.map(drop)
@@ -167,7 +167,7 @@ async fn the_only_copy_is_never_given_up() -> Result<()> {
     .await?;
     let damaged = cluster.json("region list --problem damaged", 0).await?;
     let said = cluster.sheaf(&format!("region verify {}", damaged["regions"][0]["id"]), 11).await?.output;
-    ensure!(said.contains("no sound majority lives") && !cluster.log(0).contains("quarantine"), "{said}");
+    ensure!(said.contains("no healthy majority is up") && !cluster.log(0).contains("quarantine"), "{said}");
     let mut read_count = 0;
     for number in 0..key_count {
         read_count += u64::from(

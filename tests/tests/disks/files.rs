@@ -91,7 +91,7 @@ async fn a_running_store_notices_a_lost_file() -> Result<()> {
             })
             .await?;
         }
-        let has_ended = lone.cluster.log(0)[said_before..].contains("cannot go on");
+        let has_ended = lone.cluster.log(0)[said_before..].contains("cannot continue");
         if has_ended {
             ensure!(lone.cluster.wait(0)?.code() == Some(1));
         } else {

@@ -64,7 +64,7 @@ async fn the_scrub_finds_damage_below_the_cache() -> Result<()> {
     check_values(&client, 0..100, 500).await?;
     flip_in_file(&cluster, 0, &noise(50, 500))?;
     let said = cluster.sheaf("region verify 2", 11).await?.output;
-    ensure!(said.contains("is damaged"), "{said}");
+    ensure!(said.contains("is corrupt"), "{said}");
     await_soundness(&cluster).await?;
     check_values(&client, 0..100, 500).await
 }
@@ -78,7 +78,7 @@ async fn a_bit_that_flips_between_stores_changes_no_value() -> Result<()> {
         client.get("balance").await?;
         cluster.flip_on_wire(2, b"1000 of account")?;
         client.put("balance", "1000 of account").await?;
-        ensure!(cluster.log(2).contains("was damaged on its way"));
+        ensure!(cluster.log(2).contains("was corrupted in transit"));
         Ok(())
     })
     .await?;

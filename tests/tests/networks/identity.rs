@@ -38,7 +38,7 @@ async fn no_cluster_carries_out_what_is_meant_for_another() -> Result<()> {
     let error = Client::connect(&addresses).await.err().map(|error| error.to_string()).unwrap_or_default();
     ensure!(error.contains("belong to different clusters"), "{error}");
     let said = one.sheaf("setting set replace_after 1h --yes", 0).await?.error;
-    ensure!(said.contains(&format!("The cluster is {meant}.")), "{said}");
+    ensure!(said.contains(&format!("Target cluster: {meant}")), "{said}");
 
     one.kill(0)?;
     let ended = run(&format!("{delete} --expect-cluster {meant}")).await?;
@@ -70,7 +70,7 @@ async fn init_creates_no_cluster_if_one_is_expected() -> Result<()> {
     let said = cluster.sheaf("init --expect-cluster 999", REFUSED).await?.error;
     ensure!(said.contains("belong to no cluster"), "{said}");
     let said = cluster.sheaf("init --dry-run", 0).await?;
-    ensure!(format!("{said:?}").contains("A new cluster begins"), "{said:?}");
+    ensure!(format!("{said:?}").contains("This creates a cluster"), "{said:?}");
     Ok(())
 }
 

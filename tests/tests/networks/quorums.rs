@@ -28,7 +28,7 @@ fn the_store_that_connects_the_other_two_is_neither_stopped_nor_removed() -> Res
         cluster.stop(2).await?;
         cluster.spawn(2)?;
         eventually("the store to catch up, and to miss its link", TIMEOUT, async || {
-            ensure!(cluster.log(2).contains("not every witness"));
+            ensure!(cluster.log(2).contains("some stores have not confirmed"));
             cluster.whole(3).await
         })
         .await?;

@@ -124,7 +124,7 @@ async fn gzip_is_accepted_and_another_compression_is_refused() -> Result<()> {
 async fn the_unpacked_bytes_count_against_the_limit_and_the_ledger() -> Result<()> {
     // A connection may reserve an eighth of `memory_limit`.
     for (limit, code, words) in
-        [("1GiB", Code::ResourceExhausted, "unpacked"), ("256MiB", Code::Unavailable, "no room")]
+        [("1GiB", Code::ResourceExhausted, "unpacked"), ("256MiB", Code::Unavailable, "no memory")]
     {
         let cluster =
             alone(Options { configuration: format!("memory_limit = {limit:?}"), ..Options::default() })
@@ -155,7 +155,7 @@ async fn each_request_of_a_batch_above_the_limit_gets_its_own_answer() -> Result
                 "{answer:?}"
             );
             let busy = answer.region_error.clone().map(|error| error.server_is_busy.context("only busy"));
-            reasons.push(busy.transpose()?.map(|busy| busy.reason.contains("no room for all requests")));
+            reasons.push(busy.transpose()?.map(|busy| busy.reason.contains("no memory for all requests")));
         }
         assert!(reasons[0] != Some(true) && reasons[17] == Some(true), "{reasons:?}");
     }

@@ -149,7 +149,7 @@ async fn a_learner_stays_and_is_promoted(cluster: &Cluster, load: &Load) -> Resu
     let (region, _) = cluster.region(REGION).await?;
     ensure!(region.peers.iter().all(|peer| peer.role() == PeerRole::Voter), "{region:?}");
     let again = cluster.operate(async |mut admin| admin.promote_learner(promote).await).await;
-    ensure!(refusal(again)?.message().contains("is no learner"), "it votes already");
+    ensure!(refusal(again)?.message().contains("is not a learner"), "it votes already");
     let remove = RemovePeerRequest { region_id: REGION, store_id: with[0], terms: None };
     let started =
         eventually_started(async || cluster.operate(async |mut admin| admin.remove_peer(remove).await).await);

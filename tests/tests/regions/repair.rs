@@ -72,11 +72,11 @@ async fn a_dead_store_is_drained_and_forgotten() -> Result<()> {
     let dead = cluster.leader().await?;
     let (id, others) = (cluster.store_id(dead).await?, cluster.addresses());
     let other = others[(dead + 1) % others.len()].clone();
-    refused(id, &other, "is alive and has peers")?;
+    refused(id, &other, "is alive and has replicas")?;
 
     cluster.kill(dead)?;
     eventually("the store to count as silent", TIMEOUT, async || {
-        refused(id, &other, "their copies are not replaced yet")
+        refused(id, &other, "their replicas are not replaced yet")
     })
     .await?;
     drain(id, &other)?;

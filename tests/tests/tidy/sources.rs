@@ -35,7 +35,7 @@ const STORE_ACTIONS: &[&str] = &[
     "save the cluster version",
     "stage a snapshot",
     "delete a snapshot's file",
-    "copy a peer to the trash",
+    "copy a replica to the trash",
     "delete a file of the trash",
 ];
 

@@ -123,7 +123,7 @@ async fn a_backup_beside_transfers_is_one_snapshot() -> Result<()> {
             let acknowledged_count = bank.go_on().await?;
             cluster.sheaf(&format!("backup create {repository} {flags}"), 0).await?;
             let restored = copy.sheaf(&format!("backup restore {repository} --replace --yes"), 0).await?;
-            ensure!(format!("{restored:?}").contains("one snapshot"), "{restored:?}");
+            ensure!(format!("{restored:?}").contains("It is a snapshot"), "{restored:?}");
             audit(&copy.client().await?, acknowledged_count).await?;
         }
         Ok(())

@@ -44,7 +44,7 @@ async fn timestamps_from_the_future_and_keys_beyond_the_limit_change_nothing() -
     let late = Prewrite { min_commit_ts: tomorrow, ..prewrite(client.timestamp().await?, "a", "a") };
     assert_says(step(&client, TxnCommand::Prewrite(late)).await, "in the future");
     assert_says(client.put("k".repeat(8_193), "1").await, "KeyTooLarge");
-    assert_says(client.put_with_ttl("a", "1", Duration::from_secs(9)).await, "no time to live");
+    assert_says(client.put_with_ttl("a", "1", Duration::from_secs(9)).await, "no TTL");
     assert_says(
         tikv_client::RawClient::new(cluster.addresses()).await?.get("a".to_owned()).await,
         "transactions",

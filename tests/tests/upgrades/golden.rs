@@ -117,12 +117,21 @@ async fn compare_placement(cluster: &Cluster, golden: &Golden) -> Result<()> {
     compare_outputs(cluster, golden).await
 }
 
+/// Returns this binary's words for those that a frozen archive has recorded.
+fn reworded(words: &str) -> &str {
+    match words {
+        "is to absorb" => "merge region",
+        "copies" => "replicas",
+        same => same,
+    }
+}
+
 pub(super) async fn compare_outputs(cluster: &Cluster, golden: &Golden) -> Result<()> {
     // A store that has just started may not have heard the settings.
     eventually("the settings and the roles", TIMEOUT, async || {
         for (line, words) in &golden.outputs {
             let output = cluster.sheaf(line, 0).await?.output;
-            ensure!(words.iter().all(|word| output.contains(word)), "{line}: {output}");
+            ensure!(words.iter().all(|word| output.contains(reworded(word))), "{line}: {output}");
         }
         let status = cluster.json("status", 0).await?;
         ensure!(status["last_backup"]["id"].as_str() == golden.last_backup.as_deref(), "{status}");

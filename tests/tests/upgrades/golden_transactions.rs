@@ -37,7 +37,7 @@ async fn open_and_use(name: &str) -> Result<()> {
     let cluster = &mut machines.cluster;
     eventually("the peer in quarantine to end", TIMEOUT, async || {
         let log = cluster.log(2);
-        ensure!(log.contains("is in quarantine") && log.contains("this peer has ended"), "{log}");
+        ensure!(log.contains("is in quarantine") && log.contains("this replica is destroyed"), "{log}");
         Ok(())
     })
     .await?;

@@ -41,7 +41,7 @@ async fn finalize_with_kills(cluster: &mut Cluster) -> Result<()> {
     let dead_id = cluster.store_id(1).await?;
     cluster.kill(1)?;
     let refused = cluster.sheaf("upgrade finalize --yes", REFUSED).await?.error;
-    ensure!(refused.contains(&format!("store {dead_id} is silent")), "{refused}");
+    ensure!(refused.contains(&format!("store {dead_id} is unresponsive")), "{refused}");
     cluster.resume(1).await?;
     cluster.whole(3).await?;
     status_says(

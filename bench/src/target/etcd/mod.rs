@@ -235,7 +235,7 @@ impl Etcd {
             let answer = grpc.unary(tonic::Request::new(request), path, ProstCodec::default()).await;
             answer.map(tonic::Response::into_inner).map_err(|status| cause_of(&status))
         };
-        let silent = |_| Cause::Unanswered("the member is silent".to_owned());
+        let silent = |_| Cause::Unanswered("the member is unresponsive".to_owned());
         timeout(self.retry.call_timeout, call).await.map_err(silent)?
     }
 }

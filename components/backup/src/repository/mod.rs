@@ -134,7 +134,7 @@ impl<O: Objects> Repository<O> {
                 && pairs.len() as u64 == chunk.pair_count
                 && pairs.first().is_some_and(|pair| pair.key == chunk.first_key)
         });
-        pairs.ok_or_else(|| Error::damaged(&name, "has other pairs than its manifest says"))
+        pairs.ok_or_else(|| Error::damaged(&name, "does not match its manifest"))
     }
 
     /// Returns the names and sizes of all chunks.

@@ -35,7 +35,7 @@ pub(super) fn open(name: &str, object: &[u8], bytes_max: u64, key: Option<&Key>)
     let head = TRAILER_HEAD.map(u32::to_le_bytes).concat();
     let split = object.split_last_chunk::<16>().filter(|(_, trailer)| trailer.starts_with(&head));
     let (frame, trailer) =
-        split.ok_or_else(|| Error::damaged(name, "is cut short, or its end has changed"))?;
+        split.ok_or_else(|| Error::damaged(name, "is truncated, or its end has changed"))?;
     let [format, checksum] = [2, 3].map(|at| u32::from_le_bytes(trailer.as_chunks::<4>().0[at]));
     if checksum != crc32c::crc32c(&object[..object.len() - 4]) {
         return Err(Error::damaged(name, "has changed: its checksum is wrong"));

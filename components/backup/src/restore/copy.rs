@@ -192,13 +192,13 @@ fn find_difference(mut expected: &[StoredPair], mut present: &[StoredPair], now:
             }
             Ordering::Less => {}
             Ordering::Equal if wanted.value != present[0].value => {
-                return differs(wanted, "has another value");
+                return differs(wanted, "has a different value");
             }
             Ordering::Equal => {
                 let [one, other] =
                     [wanted, &present[0]].map(|pair| pair.expires.map_or(u64::MAX, |end| end.0));
                 if one.abs_diff(other) > EXPIRY_DRIFT_MS {
-                    return differs(wanted, "has another expiry");
+                    return differs(wanted, "has a different expiry");
                 }
                 present = &present[1..];
             }

@@ -132,8 +132,9 @@ impl Link {
 
     async fn send_alone(self: Arc<Link>, channel: Channel, (number, terms, call): (u64, CallTerms, Unary)) {
         let answer = timeout(terms.deadline.since(self.clock.now()), unary::send(channel, call)).await;
-        let result = answer
-            .unwrap_or_else(|_| Err(CallError::Unanswered(format!("store {} is silent", self.store_id))));
+        let result = answer.unwrap_or_else(|_| {
+            Err(CallError::Unanswered(format!("store {} is unresponsive", self.store_id)))
+        });
         self.change(|inner, now| inner.alone.on_answer(now, number, result));
     }
 

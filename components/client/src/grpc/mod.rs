@@ -169,7 +169,7 @@ impl Driver {
     ) -> std::result::Result<T, String> {
         timeout(deadline.since(self.now()), answer)
             .await
-            .unwrap_or_else(|_| Err("placement is silent".to_owned()))
+            .unwrap_or_else(|_| Err("placement is unresponsive".to_owned()))
     }
 
     pub(crate) fn has_backlog(&self) -> bool {

@@ -357,7 +357,7 @@ impl Placement {
                 Err(format!("{address}: {}", status.message()))
             }
             Some(Err(status)) => Err(format!("{address}: {}", innermost(&status))),
-            None => Err(format!("{address} is silent")),
+            None => Err(format!("{address} is unresponsive")),
         }
     }
 

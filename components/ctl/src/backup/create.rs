@@ -25,16 +25,16 @@ const RATE_MIN: u64 = 64 << 10;
 pub struct Args {
     #[command(flatten)]
     place: Place,
-    /// Hold no write. Each region then shows a moment of its own.
+    /// Do not pause writes. Each region is consistent, but regions are copied at different times.
     #[arg(long)]
     per_region: bool,
-    /// The most bytes to read from the cluster in a second, from 64KiB on; 0 for no limit.
+    /// Maximum bytes per second to read from the cluster, at least 64KiB; 0 for no limit.
     #[arg(long, value_name = "SIZE", default_value = "32MiB", value_parser = parse_rate)]
     rate: u64,
-    /// Reuse no chunk of an earlier backup, as is needed after `backup verify` has found damage.
+    /// Do not reuse chunks of earlier backups. Use this after `backup verify` has found corruption.
     #[arg(long)]
     full: bool,
-    /// Read the backup back before the cluster hears of it. If it has inherited damage, make a full one.
+    /// Verify the backup before recording it in the cluster. If it reuses a corrupt chunk, take a full backup instead.
     #[arg(long)]
     verify: bool,
     /// Show what would happen, and do nothing.
@@ -81,7 +81,7 @@ pub(super) async fn run(args: Args) -> Result<Code> {
     if let Some(cause) = damage.as_ref().filter(|_| !options.is_full) {
         let retention = Retention { removed: Some(created.manifest.id), ..Retention::default() };
         print_error(&format!(
-            "Backup {} is DAMAGED: {cause}. A full one follows, and replaces it.",
+            "Backup {} is CORRUPT: {cause}. A full one follows, and replaces it.",
             created.manifest.id
         ));
         options.is_full = true;
@@ -91,7 +91,7 @@ pub(super) async fn run(args: Args) -> Result<Code> {
         if let Err(error) = watch(&progress, removal).await? {
             print_error(
                 &Failure::from(error)
-                    .hint("the damaged backup stays: remove it with `sheaf backup prune --id`")
+                    .hint("the corrupt backup stays: remove it with `sheaf backup prune --id`")
                     .to_string(),
             );
         }
@@ -103,8 +103,8 @@ pub(super) async fn run(args: Args) -> Result<Code> {
         print_line("It can be restored, but neither `backup prune` nor `sheaf status` counts it.");
         return Ok(warn_of_disputes("the backup", &disputed));
     }
-    let unread = format!("To read it back: {} --id {}", args.place.command("verify"), created.manifest.id);
-    print_line(if args.verify { "It was read back, and is sound." } else { &unread });
+    let unread = format!("To verify it: {} --id {}", args.place.command("verify"), created.manifest.id);
+    print_line(if args.verify { "It was verified, and is intact." } else { &unread });
     Ok(record(&cluster, &created).await)
 }
 
@@ -178,7 +178,7 @@ async fn record(cluster: &Cluster, Created { manifest, .. }: &Created) -> Code {
     let last_backup =
         Some(LastBackup { id: manifest.id.to_string(), taken_at_millis: manifest.taken_at_millis });
     let change = ChangeSettings { last_backup, ..ChangeSettings::default() };
-    cluster.change("note the backup in the cluster", change).await.map_or_else(
+    cluster.change("record the backup in the cluster", change).await.map_or_else(
         |failure| {
             print_error(
                 &failure.hint("the backup is complete, but `sheaf status` does not show it").to_string(),

@@ -26,19 +26,19 @@ pub(super) fn of(error: Error, key_mode: KeyMode) -> Failure {
         Error::Port(error) => error.downcast().map_or_else(|_| Failure::new(Code::Failed, &text), |own| *own),
         Error::Silent(_) => Failure::new(Code::Unreachable, text),
         Error::NoCut { key, regions, silent } => no_cut(&key_text(&key), &regions, &silent),
-        Error::PinLost { .. } => Failure::new(Code::Unavailable, "the stores have lost too many cuts")
+        Error::PinLost { .. } => Failure::new(Code::Unavailable, "the stores have dropped the backup's snapshots too many times")
             .because(&error)
             .hint("look at `sheaf check`"),
-        Error::Damaged { .. } => Failure::new(Code::Failed, "the repository is damaged")
+        Error::Damaged { .. } => Failure::new(Code::Failed, "the repository is corrupt")
             .because(&error)
-            .hint("`sheaf backup verify` names the backups that this concerns"),
+            .hint("`sheaf backup verify` lists the affected backups"),
         Error::LaterFormat { .. } => hinted(Code::Refused, "use a newer binary"),
         Error::OtherCluster(_) => {
             hinted(Code::Refused, "give each cluster a directory or a prefix of its own")
         }
         Error::Overtaken(_) | Error::Contended => hinted(Code::Failed, "look at `sheaf backup list`"),
         Error::Key(KeyFlaw::Missing | KeyFlaw::Wrong) => {
-            refused(&format!("name its key with --key-file, or in {KEY_FILE_VARIABLE}"))
+            refused(&format!("pass its key with --key-file, or in {KEY_FILE_VARIABLE}"))
         }
         Error::Key(KeyFlaw::Needless) => refused(&format!(
             "leave out --key-file and {KEY_FILE_VARIABLE}. To encrypt, begin a new repository"
@@ -46,10 +46,10 @@ pub(super) fn of(error: Error, key_mode: KeyMode) -> Failure {
         Error::NoBackup(_) => hinted(Code::NotFound, "look at `sheaf backup list`"),
         Error::NoSoundBackup => Failure::new(
             Code::Failed,
-            "nothing was removed: every backup is damaged, disputed or unchecked",
+            "nothing was removed: every backup is corrupt, disputed or unchecked",
         )
         .hint(
-            "`sheaf backup verify` names the damage, and `sheaf backup create --full` makes a sound backup",
+            "`sheaf backup verify` lists the corrupt objects, and `sheaf backup create --full` makes an intact backup",
         ),
         Error::Needed { .. } => {
             refused("`sheaf backup list` shows the backups, and --forget-restores ends their claims")
@@ -61,11 +61,11 @@ pub(super) fn of(error: Error, key_mode: KeyMode) -> Failure {
         }
         Error::NotEmpty(key) => {
             Failure::new(Code::Refused, format!("nothing was done: {text}, such as \"{}\"", key_text(&key)))
-                .hint("say --replace to delete them, or name an empty range with --prefix")
+                .hint("pass --replace to delete them, or name an empty range with --prefix")
         }
         Error::NotFenced { ref key, .. } => Failure::new(
             Code::Unavailable,
-            format!("the region of key \"{}\" takes no write, and the restore stays open", key_text(key)),
+            format!("the region of key \"{}\" accepts no writes, and the restore stays open", key_text(key)),
         )
         .because(&error)
         .hint("look at `sheaf status`, and repeat the command"),

@@ -130,9 +130,9 @@ fn verdict(
     let (backups, chunks) =
         (units::counted(ids.len() as u64, "backup"), units::counted(*chunk_count, "chunk"));
     let head = match damage.len() {
-        0 => format!("Sound: {backups} with {chunks}, {}.", units::size(*stored_bytes)),
+        0 => format!("Intact: {backups} with {chunks}, {}.", units::size(*stored_bytes)),
         count => format!(
-            "DAMAGED: {}. {} of {backups} cannot be restored whole.",
+            "CORRUPT: {}. {} of {backups} cannot be fully restored.",
             units::counted(count as u64, "object"),
             ids.len() - sound.len()
         ),
@@ -143,7 +143,7 @@ fn verdict(
     };
     let data = json!({ "sound": sound, "unfinished": unfinished, "disputed": disputed, "chunks": chunk_count, "stored_bytes": stored_bytes, "damage": damage });
     let remark =
-        |id| format!("Backup {id} has no manifest: it runs, was interrupted, or has lost that object.");
+        |id| format!("Backup {id} has no manifest: it is running, was interrupted, or has lost that object.");
     Answer::new("sheaf.backup.verify/v1", data, head)
         .table("damage", Table::new([Left("OBJECT"), Left("BACKUPS"), Left("CAUSE")], damage.iter().map(row)))
         .foot(unfinished.iter().map(remark))

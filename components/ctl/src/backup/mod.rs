@@ -29,7 +29,7 @@ const REPEAT_INTERVAL: Duration = Duration::from_secs(30);
 /// The verbs of a backup.
 #[derive(clap::Subcommand)]
 pub enum Verb {
-    /// Copy all keys at one instant, while clients work. Repeated after an interruption, it resumes.
+    /// Back up all keys at one point in time, while clients keep working. Run it again to resume after an interruption.
     #[command(after_help = "Example: sheaf backup create backups")]
     Create(create::Args),
     /// List the backups of a repository.
@@ -38,16 +38,17 @@ pub enum Verb {
     /// Show one backup, by default the newest, with the settings and roles of its cluster.
     #[command(after_help = "Example: sheaf backup show backups")]
     Show(inspect::Args),
-    /// Read every object of all backups, or of one, and name those that are missing, cut or changed.
+    /// Read every object of all backups, or of one, and list those that are missing, truncated or corrupt.
     #[command(after_help = "Example: sheaf backup verify backups")]
     Verify(inspect::Args),
-    /// Remove old backups, and the chunks that only they need. It reads the newest sound one, which always stays.
+    /// Remove old backups, and the chunks that only they need. The newest intact backup is verified and always kept.
     #[command(after_help = "Example: sheaf backup prune backups --keep-last 7 --keep-within 30d --yes")]
     Prune(prune::Args),
-    /// Write a backup, by default the newest, into a cluster, and compare the two. Repeated, it resumes.
+    /// Restore a backup, by default the newest, into a cluster, and verify the result. Run it again to resume after an
+    /// interruption.
     #[command(after_help = "Example: sheaf backup restore backups --prefix user/ --replace --yes")]
     Restore(restore::Args),
-    /// End a restore, also one that still runs, and leave its range as it is.
+    /// Abort a restore, even a running one, and leave its key range as it is.
     #[command(after_help = "Example: sheaf backup abandon --yes")]
     Abandon(Changing),
     /// Write a new key, with which `backup create --key-file` encrypts a repository.
@@ -76,7 +77,7 @@ async fn watch<T>(progress: &Progress, work: impl Future<Output = T>) -> Result<
         tokio::select! {
             done = &mut work => return Ok(done),
             _ = &mut interrupt => {
-                return Err(Failure::new(Code::Interrupted, "interrupted").hint("repeat the command to go on"));
+                return Err(Failure::new(Code::Interrupted, "interrupted").hint("repeat the command to continue"));
             }
             () = sleep(LOOK_INTERVAL) => {}
         }
@@ -111,16 +112,16 @@ async fn prompt<T: Send + 'static>(question: impl FnOnce() -> Result<T> + Send +
 fn moments(manifest: &Manifest) -> String {
     let at = Moment(manifest.taken_at_millis);
     let raw = match manifest.guarantee {
-        backup::Guarantee::OneInstant => format!("It shows one instant, {at}."),
+        backup::Guarantee::OneInstant => format!("It is consistent as of {at}."),
         backup::Guarantee::PerRegion => {
-            format!("It does NOT show one instant: each region has a moment of its own, near {at}.")
+            format!("It is NOT consistent across regions: each was copied at a different time, near {at}.")
         }
     };
     match manifest.timestamp.as_deref().map(input::escaped) {
         Some(ts) if manifest.origin.keys == KeyMode::Txn.name() => {
-            format!("It shows one snapshot, at timestamp {ts}, {at}.")
+            format!("It is a snapshot at timestamp {ts}, {at}.")
         }
-        Some(ts) => format!("{raw} It shows transactions at timestamp {ts}."),
+        Some(ts) => format!("{raw} Transactions are as of timestamp {ts}."),
         None => raw,
     }
 }

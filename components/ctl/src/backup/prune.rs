@@ -20,22 +20,22 @@ pub struct Args {
     /// Keep this number of the newest backups.
     #[arg(long, value_name = "N", group = "rule", value_parser = clap::value_parser!(u32).range(1..))]
     keep_last: Option<u32>,
-    /// Keep the backups that are at most this much older than the newest sound one, such as 30d.
+    /// Keep the backups that are at most this much older than the newest intact one, such as 30d.
     #[arg(long, value_name = "DURATION", group = "rule", value_parser = input::duration)]
     keep_within: Option<Duration>,
     /// Remove unfinished backups too. A `backup create` that still runs then fails.
     #[arg(long, group = "rule")]
     unfinished: bool,
-    /// Remove this backup, such as a damaged one.
+    /// Remove this backup, such as a corrupt one.
     #[arg(long, group = "rule")]
     id: Option<BackupId>,
-    /// Keep no backup for a restore that has not ended. Such a restore may then fail for good.
+    /// Do not keep backups that an unfinished restore needs. Such a restore may then be impossible to resume.
     #[arg(long, group = "rule")]
     forget_restores: bool,
     /// Show what would happen, and do nothing.
     #[arg(long)]
     dry_run: bool,
-    /// Do it without a question. Needed where standard input is no terminal.
+    /// Do not ask for confirmation. Required if standard input is not a terminal.
     #[arg(short, long, conflicts_with = "dry_run")]
     yes: bool,
 }
@@ -67,9 +67,9 @@ fn consequences(pruning: &Pruning) -> String {
             format!(", {}, {}", units::counted(it.totals.keys, "key"), units::size(it.totals.bytes))
         });
         let reason = match disposition {
-            Disposition::Verified => ": it was read, and is sound".to_owned(),
+            Disposition::Verified => ": it was verified, and is intact".to_owned(),
             Disposition::Restoring(id) => format!(
-                ": its restore into cluster {id} has not ended. If that is over, say --forget-restores"
+                ": its restore into cluster {id} has not ended. If that is over, pass --forget-restores"
             ),
             Disposition::Foreign => ": it belongs to another cluster, and only --id removes it".to_owned(),
             Disposition::Kept | Disposition::Removed => String::new(),
@@ -108,9 +108,10 @@ fn report(place: &Place, pruning: &Pruning, pruned: Pruned) -> Code {
     for Entry { id, .. } in
         pruning.with_disposition(Disposition::Kept).filter(|entry| entry.state == State::Damaged)
     {
-        let chunks = if unreadable == Some(*id) { ", and all chunks stay that it may name" } else { "" };
+        let chunks =
+            if unreadable == Some(*id) { ", and all chunks that it may reference are kept" } else { "" };
         print_line(&format!(
-            "Backup {id} is DAMAGED{chunks}. To remove it: {} --id {id}",
+            "Backup {id} is CORRUPT{chunks}. To remove it: {} --id {id}",
             place.command("prune")
         ));
         code = Code::Attention;

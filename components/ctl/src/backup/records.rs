@@ -19,7 +19,11 @@ impl Records {
         self.0.last_backup.as_ref().map_or_else(
             || "No backup is known.".to_owned(),
             |last| {
-                format!("The last backup is {}, of {}.", input::escaped(&last.id), Moment(last.taken_at.0))
+                format!(
+                    "The last backup is {}, taken at {}.",
+                    input::escaped(&last.id),
+                    Moment(last.taken_at.0)
+                )
             },
         )
     }

@@ -37,7 +37,7 @@ pub struct Args {
     id: Option<BackupId>,
     #[command(flatten)]
     range: RangeArgs,
-    /// The form of keys.
+    /// The format of keys.
     #[arg(long, value_enum, default_value_t)]
     key_format: KeyFormat,
     /// Delete the keys that the cluster has in the range. Without this, the range must be empty.
@@ -96,7 +96,7 @@ pub(super) async fn abandon(changing: Changing) -> Result<Code> {
         || "No restore is open, so there is nothing to abandon".to_owned(),
         |open| {
             format!(
-                "{} They stay so, and `sheaf status` stops saying it",
+                "{} They stay incomplete, and `sheaf status` stops reporting it",
                 restore_text(open, cluster.settings.key_mode)
             )
         },
@@ -112,16 +112,16 @@ async fn carry_out(args: &Args, cluster: &Cluster, restore: &Restore<'_>) -> Res
     let (id, progress, is_dry_run) = (restore.manifest.id, Progress::default(), args.changing.dry_run);
     if args.changing.can_be_agreed() && restore.claim().await?.is_err() {
         print_error(&format!(
-            "WARNING: the repository takes no write, so nothing keeps `backup prune` from {id}. Stop its schedule."
+            "WARNING: the repository is read-only, so nothing keeps `backup prune` from removing {id}. Stop its schedule."
         ));
     }
     let facts = match watch(&progress, restore.facts(is_dry_run, &progress)).await? {
         Err(damage @ Error::Damaged { .. }) => {
             return Err(Failure::new(
                 Code::Failed,
-                format!("nothing was done: backup {id} is damaged: {damage}"),
+                format!("nothing was done: backup {id} is corrupt: {damage}"),
             )
-            .hint("`sheaf backup verify` shows which backups are sound; name one with --id"));
+            .hint("`sheaf backup verify` shows which backups are intact; name one with --id"));
         }
         facts => facts.map_err(|error| cluster.failure(error))?,
     };
@@ -193,7 +193,7 @@ fn check_room(cluster: &Cluster, restore: &Restore<'_>, facts: &Facts) -> Result
         .saturating_sub(totals.bytes.saturating_sub(facts.coming.data_bytes));
     if needed > room {
         let text = format!(
-            "each copy of the keys needs at least {}, and the stores have room for {}",
+            "each replica of the keys needs at least {}, and the stores have space for {}",
             units::size(needed),
             units::size(room)
         );
@@ -209,7 +209,7 @@ fn consequences(cluster: &Cluster, restore: &Restore<'_>, facts: &Facts) -> Stri
     };
     let head = format!(
         "This {} {} from backup {} of {}, into cluster {}. {}",
-        if restore.is_resumed() { "goes on to restore" } else { "restores" },
+        if restore.is_resumed() { "resumes restoring" } else { "restores" },
         keys_text(&restore.options.range, settings.key_mode),
         manifest.id,
         origin_text(cluster, manifest),
@@ -220,7 +220,7 @@ fn consequences(cluster: &Cluster, restore: &Restore<'_>, facts: &Facts) -> Stri
         Some(head),
         restore.passed_over.map(|id| {
             format!(
-                "The newer backup {id} has no manifest: it runs, was interrupted, or has lost that object."
+                "The newer backup {id} has no manifest: it is running, was interrupted, or has lost that object."
             )
         }),
         restore.options.replaces.then(|| {
@@ -247,11 +247,11 @@ fn consequences(cluster: &Cluster, restore: &Restore<'_>, facts: &Facts) -> Stri
 fn danger(args: &Args, facts: &Facts) -> Option<String> {
     let going = (facts.going.key_count > 0).then(|| units::counted(facts.going.key_count, "key"))?;
     if facts.coming.key_count == 0 {
-        return Some(format!("this replaces {going} by none"));
+        return Some(format!("this replaces {going} with nothing"));
     }
     args.range
         .has_empty_bound()
-        .then(|| format!("an empty key, as from an unset variable, is no bound: this deletes {going}"))
+        .then(|| format!("an empty key, as from an unset variable, means no bound: this deletes {going}"))
 }
 
 fn origin_text(cluster: &Cluster, manifest: &Manifest) -> String {

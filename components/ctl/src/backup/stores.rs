@@ -413,6 +413,6 @@ impl Target for Cluster {
 async fn write<T>(action: &str, attempt: impl AsyncFnMut() -> client::Result<T>) -> backup::Result<()> {
     let written = Box::pin(patiently(action, attempt)).await.map(drop);
     written.map_err(|failure| {
-        Error::port(failure.hint("look at `sheaf status`, and repeat the command to go on"))
+        Error::port(failure.hint("look at `sheaf status`, and repeat the command to continue"))
     })
 }

@@ -69,7 +69,7 @@ pub(super) fn create(folder: &Path, is_rotation: bool) -> Result<Prepared> {
     };
     let report =
         format!("{shown} has a new CA. Keep {} secret: no store needs it.\n{next}", key_path.display());
-    Ok(Prepared { files, consequence: format!("{shown} gets a new CA"), report })
+    Ok(Prepared { files, consequence: format!("{shown} will get a new CA"), report })
 }
 
 pub(super) fn retire(folder: &Path) -> Result<Prepared> {
@@ -108,7 +108,7 @@ pub(super) fn issue(holder: &Holder, mut wanted: Certificate) -> Result<Prepared
             .hint("to replace it, add --renew"));
     }
     if let Some(host) = wanted.hosts.iter().find(|host| host.matches(':').count() == 1) {
-        return Err(Failure::new(Code::Usage, format!("{host} is no host")).hint("leave out the port"));
+        return Err(Failure::new(Code::Usage, format!("{host} is not a host")).hint("leave out the port"));
     }
     let mut params = params(name, wanted.hosts.clone(), holder.valid_for)?;
     for claim in Certificate::claims(&wanted.rights, wanted.store_id) {
@@ -130,7 +130,7 @@ pub(super) fn issue(holder: &Holder, mut wanted: Certificate) -> Result<Prepared
     let role = described(&wanted.rights);
     Ok(Prepared {
         files: files.map(|(file, text)| (own.join(file), text)).into(),
-        consequence: format!("{name} gets a certificate with the role {role}"),
+        consequence: format!("{name} will get a certificate with the role {role}"),
         report: format!("{name} has the role {role}\nTo use it: --certs {}", own.display()),
     })
 }

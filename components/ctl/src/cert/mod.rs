@@ -56,7 +56,7 @@ pub enum Verb {
         /// The names and addresses at which others reach the store.
         #[arg(long, value_name = "HOST,…", value_delimiter = ',', required_unless_present = "renew")]
         hosts: Vec<String>,
-        /// The id of a registered store. Without it the certificate speaks for the id that was registered under its name.
+        /// The id of a registered store. Without it the certificate is valid for the id that was registered under its name.
         #[arg(long)]
         id: Option<u64>,
     },
@@ -150,7 +150,7 @@ pub(crate) async fn run(verb: Verb) -> Result<Code> {
             let hosts: Vec<_> =
                 input::items(&list).flat_map(str::split_whitespace).map(str::to_owned).collect();
             if hosts.is_empty() && !holder.renew || hosts.concat().contains(input::is_control) {
-                return Err(Failure::new(Code::Usage, format!("{list:?} is no list of hosts")));
+                return Err(Failure::new(Code::Usage, format!("{list:?} is not a list of hosts")));
             }
             issue(holder, Certificate { hosts, store_id: id.map(StoreId), ..of(AccessRole::Store)? })
         }
@@ -212,7 +212,7 @@ fn list(folder: &Path, is_check: bool) -> Result<Answer> {
 fn read(path: &Path) -> Result<Vec<Certificate>> {
     Certificate::read_all(path).map_err(|flaw| {
         Failure::new(Code::NotFound, flaw.text)
-            .hint("name the directory with --dir, or begin one with `sheaf cert ca`")
+            .hint("name the directory with --dir, or create one with `sheaf cert ca`")
     })
 }
 

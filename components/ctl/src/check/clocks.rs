@@ -24,12 +24,12 @@ pub(super) fn leads(vitals: &[Vitals]) -> Vec<Finding> {
 
     if let count @ 1.. = all().map(|leads| leads.region_count).sum::<u64>() {
         let (effect, next) = if is_first_version {
-            ("times to live stand still there", UPGRADE)
+            ("TTLs do not count down there", UPGRADE)
         } else {
-            ("values with a time to live from that moment live that much longer", "write those values again")
+            ("values written with a TTL at that time expire that much later", "write those values again")
         };
         let (regions, lead) = (units::counted(count, "region"), about(highest(|it| it.region_clock_millis)));
-        let what = format!("{regions} took writes at a time that is still {lead} ahead: {effect}");
+        let what = format!("{regions} accepted writes at a time that is still {lead} ahead: {effect}");
         found.push(wrong("clock-ahead", what, next));
     }
     let timestamp_ms = highest(|leads| leads.timestamp_millis);
@@ -73,7 +73,7 @@ mod tests {
     fn regions_that_are_ahead_make_one_finding_whose_effect_depends_on_the_version() {
         let ahead = ClockLeads { region_clock_millis: DAY_MS, region_count: 2, ..ClockLeads::default() };
         assert!(found(2, &[ClockLeads::default()]).is_empty());
-        for (version, effect) in [(1, "stand still"), (2, "live that much longer")] {
+        for (version, effect) in [(1, "do not count down"), (2, "expire that much later")] {
             let [finding] = &found(version, &[ahead, ahead])[..] else { panic!("not one finding") };
             assert!(finding.what.starts_with("4 regions") && finding.what.contains(effect), "{finding:?}");
         }

@@ -119,13 +119,13 @@ fn of_service() -> Vec<Alert> {
         in_cluster(r#"up{job="sheaf"}"#, ">= 0"),
     );
     vec![
-        Alert::of(NO_MAJORITY, "SheafClusterDown", 1, "No store of the cluster serves", &none_serves),
+        Alert::of(NO_MAJORITY, "SheafClusterDown", 1, "No store of the cluster is serving", &none_serves),
         Alert::of(NO_MAJORITY, "SheafRegionsUnavailable", 2, "Regions have no leader", &unavailable),
         Alert::of(
             NO_WRITES,
             "SheafRegionsRefuseWrites",
             1,
-            "STORE has regions that take no writes",
+            "STORE has regions that accept no writes",
             "sheaf_store_regions_without_writes > 0",
         ),
         Alert::of(DOWN, "SheafTargetsMissing", 5, "Prometheus knows no store of the cluster", &vanished),
@@ -143,16 +143,16 @@ fn of_stores() -> Vec<Alert> {
     let days = EXPIRY_WARNING.as_secs() / 86_400;
     vec![
         Alert::of(DOWN, "SheafStoreDown", 1, "STORE does not answer", r#"up{job="sheaf"} == 0"#),
-        Alert::of(DOWN, "SheafStoreRestarts", 0, "STORE starts again and again", restarts),
+        Alert::of(DOWN, "SheafStoreRestarts", 0, "STORE restarts repeatedly", restarts),
         Alert::of(
             not_serving,
             "SheafStoreNotServing",
             10,
-            "STORE runs, and does not serve",
+            "STORE is running but not serving",
             "sheaf_store_serving == 0",
         )
         .without_code(),
-        Alert::of(UNFIT, "SheafStoreUnfit", 2, "STORE leads nothing", unfit),
+        Alert::of(UNFIT, "SheafStoreUnfit", 2, "STORE is unfit to lead regions", unfit),
         Alert::of(DISK_FULL, "SheafDiskNearlyFull", 0, "STORE will soon refuse writes", nearly_full),
         Alert::of(
             EXPIRES,
@@ -189,14 +189,8 @@ fn of_speed() -> Vec<Alert> {
     vec![
         Alert::of(OVERLOADED, "SheafStoreOverloaded", 5, "STORE refuses requests as busy", &overloaded),
         Alert::of(SLOW_DISK, "SheafDiskSlow", 10, &slow_text, &slow_disk),
-        Alert::of(PROCESSOR, "SheafProcessorShort", 10, "STORE waits for processors", &processor),
-        Alert::of(
-            CONTENTION,
-            "SheafContention",
-            10,
-            "STORE has many transactions that meet one another",
-            &contention,
-        ),
+        Alert::of(PROCESSOR, "SheafProcessorShort", 10, "STORE is short of CPU", &processor),
+        Alert::of(CONTENTION, "SheafContention", 10, "STORE has many transaction conflicts", &contention),
         Alert::of(HOT_SPOT, "SheafHotSpot", 10, "One key, or ascending keys, overload a store", &hot),
     ]
 }
@@ -214,9 +208,9 @@ fn of_data() -> Vec<Alert> {
     let (few, diverged) = ("sheaf_store_regions_with_few_copies > 0", "sheaf_raft_logs_diverged_total > 0");
     let stuck = in_cluster("sheaf_txn_safe_point_lag_seconds", &format!("> {}", LAG_MAX.as_secs()));
     vec![
-        Alert::of(FEW_COPIES, "SheafFewCopies", 10, "STORE has regions with too few copies", few),
-        Alert::of(DAMAGED, "SheafDataDamaged", 0, "STORE has damaged data", damaged),
-        Alert::of(DAMAGED, "SheafCopiesDiffer", 10, "The copies of a region differ", &disputed),
+        Alert::of(FEW_COPIES, "SheafFewCopies", 10, "STORE has regions with too few replicas", few),
+        Alert::of(DAMAGED, "SheafDataDamaged", 0, "STORE has corrupt data", damaged),
+        Alert::of(DAMAGED, "SheafCopiesDiffer", 10, "The replicas of a region differ", &disputed),
         Alert::of(
             DIVERGED,
             "SheafLogsDiverged",
@@ -245,7 +239,13 @@ fn of_data() -> Vec<Alert> {
             "A restore has not ended, and its range is incomplete",
             &open,
         ),
-        Alert::of(SAFE_POINT, "SheafSafePointStuck", 10, "Old versions are not removed", &stuck),
+        Alert::of(
+            SAFE_POINT,
+            "SheafSafePointStuck",
+            10,
+            "Old MVCC versions are not garbage-collected",
+            &stuck,
+        ),
     ]
 }
 

@@ -215,7 +215,7 @@ fn of_backups(records: &Records) -> impl Iterator<Item = Finding> {
     });
     let open = records
         .open_restore()
-        .map(|what| Finding::new(kinds::RESTORE_OPEN, what, "wait for its end, or repeat its command"));
+        .map(|what| Finding::new(kinds::RESTORE_OPEN, what, "wait for it to finish, or repeat its command"));
     overdue.into_iter().chain(open)
 }
 
@@ -231,7 +231,7 @@ fn of_store(status: &ClusterStatusResponse, store: &StoreLine) -> Vec<Finding> {
     if let Some(obstacle) = &store.obstacle {
         found.push(wrong(
             kinds::DRAINING,
-            &format!("cannot be emptied: {obstacle}"),
+            &format!("cannot be drained: {obstacle}"),
             &format!("sheaf store drain {id} --undo"),
         ));
     }
@@ -260,7 +260,7 @@ fn of_unfit(vitals: &Vitals, reason: &str) -> Finding {
     let unfit = |topic, cause: &str, next: &str| {
         Finding::new(
             (kinds::UNFIT.0, topic, kinds::UNFIT.2),
-            format!("store {id} leads nothing: {cause}"),
+            format!("store {id} is unfit to lead: {cause}"),
             next,
         )
     };
@@ -273,10 +273,8 @@ fn of_unfit(vitals: &Vitals, reason: &str) -> Finding {
             }))
         }
         Reason::DiskFull => unfit(Topic::Disk, "its disk is full", &drain),
-        Reason::ApplyStuck | Reason::LogStuck => {
-            unfit(Topic::Disk, "its disk does not finish a write", &drain)
-        }
-        Reason::ReadStuck => unfit(Topic::Disk, "its disk does not finish a read", &drain),
+        Reason::ApplyStuck | Reason::LogStuck => unfit(Topic::Disk, "its disk writes hang", &drain),
+        Reason::ReadStuck => unfit(Topic::Disk, "its disk reads hang", &drain),
         Reason::LinksStuck => {
             unfit(Topic::Stores, "its links carry no entries", "check its network, and the MTU")
         }
@@ -293,7 +291,7 @@ fn of_unfit(vitals: &Vitals, reason: &str) -> Finding {
         }
         Reason::Slow => unfit(Topic::Disk, "its disk is much slower than the others", "check its device"),
         Reason::Damaged => {
-            let what = format!("store {id} has damaged data, and hands over the regions that it leads");
+            let what = format!("store {id} has corrupt data, and hands over the regions that it leads");
             Finding::new(kinds::DAMAGED, what, &format!("sheaf events --store {id}"))
         }
         Reason::Stopping => unfit(Topic::Stores, "it is stopping", "start it again after its exit"),
@@ -357,7 +355,11 @@ fn of_stats(status: &ClusterStatusResponse, vitals: &Vitals) -> Vec<Finding> {
         found.push(Finding::new(kinds::EXPIRES, what, "sheaf cert check"));
     }
     if vitals.configuration.get("insecure").is_some_and(|value| value == "true") {
-        found.push(Finding::new(kinds::INSECURE, format!("store {id} lets anybody in"), "sheaf cert --help"));
+        found.push(Finding::new(
+            kinds::INSECURE,
+            format!("store {id} accepts unauthenticated connections"),
+            "sheaf cert --help",
+        ));
     }
     found
 }
@@ -448,7 +450,7 @@ mod tests {
         );
         assert_eq!(
             found_after(|vitals| vitals.unfit_reasons.push("log_stuck".into())),
-            only(Topic::Disk, "store 3 leads nothing: its disk does not finish a write")
+            only(Topic::Disk, "store 3 is unfit to lead: its disk writes hang")
         );
         let clock_off = |vitals: &mut Vitals| {
             vitals.unfit_reasons.push("clock_off".into());
@@ -456,7 +458,7 @@ mod tests {
         };
         assert_eq!(
             found_after(clock_off),
-            only(Topic::Clock, "store 3 leads nothing: its clock is off by -2.5 s")
+            only(Topic::Clock, "store 3 is unfit to lead: its clock is off by -2.5 s")
         );
         assert_eq!(
             found_after(|vitals| drop(vitals.configuration.insert("flush_size".into(), "1MiB".into()))),

@@ -25,7 +25,7 @@ pub(super) fn limits(all: &[Vitals], region_count: u64) -> impl Iterator<Item = 
         all,
         waits_for_processor,
         (kinds::PROCESSOR.0, "add cores or stores, or stop other programs"),
-        |pace| format!("threads wait for a processor {} % of their time", pace.cpu_wait_percent),
+        |pace| format!("threads wait for CPU {} % of their time", pace.cpu_wait_percent),
     );
     let compactions = shortage(
         all,
@@ -33,7 +33,7 @@ pub(super) fn limits(all: &[Vitals], region_count: u64) -> impl Iterator<Item = 
         ("compactions", "write less, add stores, or raise compaction_threads"),
         |pace| {
             format!(
-                "writes are slowed {} % of the time: compactions owe {}",
+                "writes are slowed {} % of the time: {} of compactions are pending",
                 pace.write_stall_percent,
                 units::size(pace.pending_compaction_bytes)
             )
@@ -41,7 +41,7 @@ pub(super) fn limits(all: &[Vitals], region_count: u64) -> impl Iterator<Item = 
     );
     let cache =
         shortage(all, waits_for_reads, ("cache", "add memory or stores, or use faster disks"), |pace| {
-            format!("the cache answers {} % of the reads, and the others are slow", pace.cache_hit_percent)
+            format!("the cache serves {} % of the reads, and the others are slow", pace.cache_hit_percent)
         });
     [disk, processor, compactions, cache, hot_region(all, region_count)].into_iter().flatten()
 }

@@ -43,7 +43,7 @@ fn contention(vitals: &Vitals) -> Option<Finding> {
         period.conflicts_per_second >= CONFLICTS_PER_SECOND_MIN && share(period) >= CONFLICT_SHARE_MIN
     })?;
     let what = format!(
-        "on store {}, {:.0} % of the requests for locks meet another transaction",
+        "on store {}, {:.0} % of the lock requests conflict with another transaction",
         vitals.store_id,
         100.0 * share(vitals.recent.as_ref()?)
     );
@@ -58,10 +58,13 @@ fn stuck_safe_point(settings: &ClusterSettings, now: WallTime) -> Option<Finding
     let (cause, next) = match service.filter(|_| settings.safe_points.gc >= settings.safe_points.txn) {
         Some((name, point)) => (
             format!("service \"{}\" holds it until {}", input::escaped(name), Moment(point.expires.0)),
-            "let that service go on, or end it",
+            "let that service advance its safe point, or stop it",
         ),
-        None => ("a region does not serve, or its locks cannot be ended".to_owned(), "sheaf lock list"),
+        None => ("a region does not serve, or its locks cannot be resolved".to_owned(), "sheaf lock list"),
     };
-    let what = format!("old versions stay, because the safe point is {} late: {cause}", units::about(lag));
+    let what = format!(
+        "old MVCC versions are kept, because the safe point is {} behind: {cause}",
+        units::about(lag)
+    );
     Some(Finding::new(kinds::SAFE_POINT, what, next))
 }

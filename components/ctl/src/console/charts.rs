@@ -53,7 +53,11 @@ const CHARTS: [(&str, Option<Scale>, &[Series]); 6] = [
     ("Errors", Some(RATE), &[("errors and redirects", RED, false, |it| Some(it.errors_per_second))]),
     ("Used disk", None, &[("all files", BLUE, false, |it| Some(it.used_bytes as f64))]),
     ("Free disk", None, &[("of the fullest store", BLUE, false, |it| Some(it.free_bytes_min as f64))]),
-    ("Owed compactions", None, &[("to rewrite", BLUE, false, |it| Some(it.pending_compaction_bytes as f64))]),
+    (
+        "Pending compactions",
+        None,
+        &[("to rewrite", BLUE, false, |it| Some(it.pending_compaction_bytes as f64))],
+    ),
 ];
 
 /// Returns each chart with its title and legend. One without a point has no `svg`.

@@ -19,7 +19,7 @@ pub struct Cluster {
     /// The number of stores, from 3 to 200.
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u16).range(3..=200))]
     stores: u16,
-    /// The form of clients' keys. It never changes.
+    /// The kind of keys that clients use. It cannot be changed later.
     #[arg(long, value_enum, default_value_t = Keys::Raw)]
     keys: Keys,
 }
@@ -79,7 +79,7 @@ fn name_within<const LEN_MAX: usize>(text: &str) -> Result<String, String> {
     match is_plain && text.starts_with(char::is_lowercase) && !text.ends_with('-') && text.len() <= LEN_MAX {
         true => Ok(text.to_owned()),
         false => Err(format!(
-            "a name has up to {LEN_MAX} small letters, digits and hyphens, begins with a letter, and ends with no hyphen"
+            "a name has up to {LEN_MAX} lowercase letters, digits and hyphens, begins with a letter, and does not end with a hyphen"
         )),
     }
 }

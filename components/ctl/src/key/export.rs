@@ -25,10 +25,10 @@ pub struct Args {
     /// A new file. It appears only when it is complete. Default: standard output.
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
-    /// The form of the file. Default: `csv` if its name ends so, else `jsonl`.
+    /// The file format. Default: `csv` if the name ends in .csv, otherwise `jsonl`.
     #[arg(long, value_enum)]
     format: Option<Format>,
-    /// The form of keys.
+    /// The format of keys.
     #[arg(long, value_enum, default_value_t)]
     key_format: KeyFormat,
     #[command(flatten)]
@@ -82,7 +82,7 @@ async fn export(
     let range = key_mode.stored_range(range);
     if key_mode == KeyMode::Keyspaces {
         return Err(Failure::new(Code::Refused, "`sheaf key` needs a cluster without keyspaces")
-            .hint("`sheaf backup` copies the keys of any cluster"));
+            .hint("`sheaf backup` works with any cluster"));
     }
     let (reader, mut rows) =
         (Reader::new(&cluster, range.clone()), RowWriter::new(format, BufWriter::new(sink)));

@@ -27,9 +27,10 @@ const ROW_BITS: u32 = 40;
 /// The flags of `key import`.
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// The file, or `-` for standard input. It names `key` and `value`, and perhaps `expires_at`, `ttl` and `encoding`.
+    /// The file, or `-` for standard input. It has the fields `key` and `value`, and optionally `expires_at`, `ttl` and
+    /// `encoding`.
     file: PathBuf,
-    /// The form of the file. Default: as its first lines show.
+    /// The file format. Default: detected from the first lines.
     #[arg(long, value_enum)]
     format: Option<Format>,
     #[command(flatten)]
@@ -71,8 +72,10 @@ pub(super) async fn run(Args { file, format, changing }: Args) -> Result<Code> {
         consequences += &format!("\nIt skips {} above the data", units::counted(skipped_count, "line"));
     }
     if !superseded.is_empty() {
-        consequences +=
-            &format!("\nIt skips {} whose key comes again", units::counted(superseded.len() as u64, "row"));
+        consequences += &format!(
+            "\nIt skips {} whose key appears again later",
+            units::counted(superseded.len() as u64, "row")
+        );
     }
     // The role of a client may write keys, but not read the status.
     if let Some(open) = context.status().await.ok().and_then(|status| Records::of(&status).open_restore()) {

@@ -31,7 +31,7 @@ pub enum Verb {
     /// Print the value of a key.
     #[command(after_help = "Example: sheaf key get fruit")]
     Get(single::GetArgs),
-    /// Set the value of a key.
+    /// Set the value of a key. Asks for confirmation unless you pass --yes.
     #[command(
         after_help = "Example: sheaf key put fruit apple --yes\nExample: sheaf key put fruit pear --ttl 1h --expect apple --yes"
     )]
@@ -46,10 +46,10 @@ pub enum Verb {
     Scan {
         #[command(flatten)]
         range: RangeArgs,
-        /// The number of keys, at most.
+        /// Maximum number of keys.
         #[arg(long, value_name = "N", default_value_t = 100)]
         limit: u32,
-        /// The form of keys and values.
+        /// The format of keys and values.
         #[arg(long, value_enum, default_value_t)]
         key_format: KeyFormat,
         #[command(flatten)]
@@ -60,16 +60,17 @@ pub enum Verb {
     Count {
         #[command(flatten)]
         range: RangeArgs,
-        /// The form of keys.
+        /// The format of keys.
         #[arg(long, value_enum, default_value_t)]
         key_format: KeyFormat,
         #[command(flatten)]
         reading: Reading,
     },
-    /// Write keys with their values and expiry as JSON Lines or CSV. Each region's raw keys are read at a moment of its own.
+    /// Export keys with their values and expiry as JSON Lines or CSV. Raw keys are consistent within each region, but not
+    /// across regions.
     #[command(after_help = "Example: sheaf key export --prefix user/ --out users.jsonl")]
     Export(export::Args),
-    /// Set the keys of a file of JSON Lines or CSV. It checks every line before the first write.
+    /// Import keys from a JSON Lines or CSV file. Every line is validated before the first write.
     #[command(after_help = "Example: sheaf key import users.jsonl --yes")]
     Import(import::Args),
 }
@@ -172,8 +173,7 @@ pub fn restore_keys(
             first.get_or_insert_with(|| last.clone());
         }
     }
-    let first =
-        first.ok_or_else(|| Failure::new(Code::NotFound, format!("{source} has no keys of clients")))?;
+    let first = first.ok_or_else(|| Failure::new(Code::NotFound, format!("{source} has no user keys")))?;
     let consequences = format!(
         "{source} has {}, from \"{first}\" to \"{last}\". This writes each one that the cluster lacks, even if a client has \
          deleted it since",

@@ -31,7 +31,7 @@ pub struct GetArgs {
     /// Print the bytes of the value as they are, without a line break.
     #[arg(long, conflicts_with_all = ["output", "watch"])]
     raw: bool,
-    /// The form of keys and values.
+    /// The format of keys and values.
     #[arg(long, value_enum, default_value_t)]
     key_format: KeyFormat,
     #[command(flatten)]
@@ -49,7 +49,7 @@ pub struct PutArgs {
     /// Take the bytes of this file as the value; `-` for standard input.
     #[arg(long, value_name = "FILE")]
     file: Option<PathBuf>,
-    /// Let the value expire after this time, such as 90s or 7d.
+    /// The TTL of the value, such as 90s or 7d.
     #[arg(long, value_name = "DURATION", value_parser = parse_ttl)]
     ttl: Option<u64>,
     /// Set the key only if it has this value.
@@ -58,7 +58,7 @@ pub struct PutArgs {
     /// Set the key only if it does not exist.
     #[arg(long)]
     if_absent: bool,
-    /// The form of keys and values.
+    /// The format of keys and values.
     #[arg(long, value_enum, default_value_t)]
     key_format: KeyFormat,
     #[command(flatten)]
@@ -71,13 +71,13 @@ pub struct DeleteArgs {
     /// The key.
     #[arg(required_unless_present = "prefix", conflicts_with = "prefix")]
     key: Option<String>,
-    /// Delete all keys that begin with this. The question tells their number.
+    /// Delete all keys with this prefix. The confirmation prompt shows how many there are.
     #[arg(long, value_name = "KEY")]
     prefix: Option<String>,
     /// Delete the key only if it has this value.
     #[arg(long, value_name = "OLD", conflicts_with = "prefix")]
     expect: Option<String>,
-    /// The form of keys and values.
+    /// The format of keys and values.
     #[arg(long, value_enum, default_value_t)]
     key_format: KeyFormat,
     #[command(flatten)]
@@ -155,7 +155,7 @@ async fn write(changing: &Changing, text: &str, change: Change) -> Result<Code> 
         let state = match (found, &expected) {
             (None, _) => "does not exist",
             (Some(_), Some(None)) => "exists",
-            (Some(_), Some(Some(_)) | None) => "has another value",
+            (Some(_), Some(Some(_)) | None) => "has a different value",
         };
         Failure::new(Code::Refused, format!("nothing was done: key \"{text}\" {state}"))
     };
@@ -198,17 +198,20 @@ fn consequences(old: Option<&Bytes>, new: Option<&Bytes>, ttl_seconds: u64) -> S
     };
     match [old, new].map(|value| value.map(|value| units::size(value.len() as u64))) {
         [None, None] => "does not exist, so there is nothing to delete".to_owned(),
-        [None, Some(new)] => format!("is new, and gets a value of {new}{life}"),
-        [Some(old), None] => format!("is deleted, with its value of {old}"),
-        [Some(old), Some(new)] => format!("has a value of {old}, and gets one of {new}{life}"),
+        [None, Some(new)] => format!("is new, and will get a value of {new}{life}"),
+        [Some(old), None] => format!("will be deleted, with its value of {old}"),
+        [Some(old), Some(new)] => format!("has a value of {old}, and will get one of {new}{life}"),
     }
 }
 
 fn print_raw(value: &[u8]) -> Result<Code> {
     let is_text = str::from_utf8(value).is_ok_and(|text| input::escaped_lines(text) == text);
     if !is_text && stdout().is_terminal() {
-        return Err(Failure::new(Code::Refused, "the value has bytes that could steer this terminal")
-            .hint("send it to a file or a pipe, or leave --raw out"));
+        return Err(Failure::new(
+            Code::Refused,
+            "the value has control characters that could affect this terminal",
+        )
+        .hint("send it to a file or a pipe, or leave --raw out"));
     }
     match stdout().write_all(value).and_then(|()| stdout().flush()) {
         Err(error) if error.kind() != std::io::ErrorKind::BrokenPipe => {

@@ -28,16 +28,16 @@ use crate::{
 /// The verbs of an operation.
 #[derive(clap::Subcommand)]
 pub enum Verb {
-    /// List the operations that run.
+    /// List running operations.
     #[command(after_help = "Example: sheaf op list --ended")]
     List {
-        /// Also list the last ones that have ended.
+        /// Also list recently ended operations.
         #[arg(long)]
         ended: bool,
         /// Only operations on this region.
         #[arg(long, value_name = "ID")]
         region: Option<u64>,
-        /// Only operations that drain this store, or whose region is to be on it.
+        /// Only operations that drain this store, or that place a replica on it.
         #[arg(long, value_name = "ID")]
         store: Option<u64>,
         #[command(flatten)]
@@ -61,7 +61,7 @@ pub enum Verb {
         #[command(flatten)]
         endpoints: Endpoints,
     },
-    /// Cancel an operation that runs, except a split. Its region or store keeps the copies that it has by then.
+    /// Cancel a running operation, except a split. Replicas that have already moved are not moved back.
     #[command(after_help = "Example: sheaf op cancel 42 --yes")]
     Cancel {
         #[command(flatten)]
@@ -132,7 +132,7 @@ pub(crate) async fn wait(context: &Context, waiting: &WaitFlags, operation_id: u
             if (row.state(), row.kind()) == (OperationState::Done, OperationKind::Drain) =>
         {
             print_line(&format!("store {} is empty after {}", row.store_id, units::about(time)));
-            print_line(&format!("To take it away, stop it, then: sheaf store forget {}", row.store_id));
+            print_line(&format!("To remove it, stop it, then: sheaf store forget {}", row.store_id));
             Ok(Code::Done)
         }
         Waited::Ended(row, _)
@@ -156,7 +156,7 @@ pub(crate) async fn wait(context: &Context, waiting: &WaitFlags, operation_id: u
             Err(Failure::new(Code::Failed, text).because(&cause))
         }
         Waited::Left(code) => {
-            print_line(&format!("operation {operation_id} goes on: sheaf op wait {operation_id}"));
+            print_line(&format!("operation {operation_id} is still running: sheaf op wait {operation_id}"));
             Ok(code)
         }
     }
@@ -164,8 +164,8 @@ pub(crate) async fn wait(context: &Context, waiting: &WaitFlags, operation_id: u
 
 pub(crate) fn progress_text(meter: &mut Meter, row: &OperationRow) -> String {
     let way_out = match row.kind() == OperationKind::Split {
-        true => format!("To see its copies: sheaf region show {}", row.region_id),
-        false => format!("To end it: sheaf op cancel {}", row.id),
+        true => format!("To see its replicas: sheaf region show {}", row.region_id),
+        false => format!("To cancel it: sheaf op cancel {}", row.id),
     };
     let what = format!("{}: {}", description(row), row.reason);
     meter.text(row.progress_percent.into(), Duration::from_millis(row.eta_millis), &what, &way_out)
@@ -188,6 +188,13 @@ pub(crate) async fn list(
     });
     let lines: Vec<Line> = rows.iter().map(Line::new).collect();
     let head = match rows.iter().filter(|row| row.state() == OperationState::Running).count() {
+        count if count < rows.len() => {
+            format!(
+                "{}: {count} running, {} ended.",
+                units::counted(rows.len() as u64, "operation"),
+                rows.len() - count
+            )
+        }
         0 if known.is_from_memory => "No running operation is known.".to_owned(),
         0 => "No operation is running.".to_owned(),
         count => format!("{} running.", units::counted(count as u64, "operation")),
@@ -226,11 +233,11 @@ async fn cancel(changing: &Changing, operation_id: u64) -> Result<Code> {
     }
     let consequences = match is_running {
         true => format!(
-            "operation {operation_id} stops at {} %: {}. Copies stay where they are by then",
+            "operation {operation_id} will stop at {} %: {}. Replicas that have moved are not moved back",
             row.progress_percent,
             description(&row)
         ),
-        false => format!("operation {operation_id} has ended before: it is {}", state_of(&row)),
+        false => format!("operation {operation_id} has already ended: it is {}", state_of(&row)),
     };
     if !changing.is_agreed(&consequences)? {
         return Ok(Code::Done);
@@ -319,24 +326,24 @@ fn description(row: &OperationRow) -> String {
     let (region, stores) = (row.region_id, units::listed(&stores));
     match row.kind() {
         OperationKind::TransferLeader => {
-            format!("region {region} is to be led by store {}", row.goal_leader_store_id)
+            format!("transfer the leader of region {region} to store {}", row.goal_leader_store_id)
         }
         OperationKind::MovePeers | OperationKind::Scatter => {
-            format!("region {region} is to be on stores {stores}")
+            format!("place region {region} on stores {stores}")
         }
         OperationKind::Merge if row.then_merges_region_id != 0 => {
             format!(
-                "region {region} is to be on stores {stores}, and merged with region {}",
+                "place region {region} on stores {stores}, and merge it with region {}",
                 row.then_merges_region_id
             )
         }
         OperationKind::Merge => {
-            format!("region {region} is to absorb region {}", row.goal_absorbs.unwrap_or_default().region_id)
+            format!("merge region {region} with region {}", row.goal_absorbs.unwrap_or_default().region_id)
         }
-        OperationKind::Split => format!("region {region} is to be split"),
-        OperationKind::Drain => format!("store {} is to be emptied", row.store_id),
-        OperationKind::DrainLeaders => format!("store {} is to lead no region", row.store_id),
-        OperationKind::Unspecified => format!("region {region} changes"),
+        OperationKind::Split => format!("split region {region}"),
+        OperationKind::Drain => format!("drain store {}", row.store_id),
+        OperationKind::DrainLeaders => format!("drain the leaders of store {}", row.store_id),
+        OperationKind::Unspecified => format!("change region {region}"),
     }
 }
 
@@ -355,9 +362,9 @@ mod tests {
             goal_peers: vec![on(4), on(1), on(2)],
             ..OperationRow::default()
         };
-        assert_eq!(description(&row), "region 17 is to be on stores 1, 2 and 4");
+        assert_eq!(description(&row), "place region 17 on stores 1, 2 and 4");
         row.kind = OperationKind::TransferLeader.into();
         (row.goal_peers, row.goal_leader_store_id) = (vec![], 4);
-        assert_eq!(description(&row), "region 17 is to be led by store 4");
+        assert_eq!(description(&row), "transfer the leader of region 17 to store 4");
     }
 }

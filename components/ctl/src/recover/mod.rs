@@ -29,7 +29,7 @@ const NAMED_MAX: usize = 10;
 /// The steps of a recovery, in their order.
 #[derive(clap::Subcommand)]
 pub enum Verb {
-    /// Ask every live store, and write down what a recovery would do. It changes nothing.
+    /// Survey the live stores and write a recovery plan. Nothing in the cluster changes.
     #[command(after_help = "Example: sheaf recover plan --out plan.json")]
     Plan {
         /// The file for the plan.
@@ -41,7 +41,7 @@ pub enum Verb {
         #[command(flatten)]
         reading: Reading,
     },
-    /// Explain a plan: each region, the copy that wins, and the writes that may be lost.
+    /// Explain a plan: each region, the replica that wins, and the writes that may be lost.
     #[command(after_help = "Example: sheaf recover show plan.json")]
     Show {
         /// The plan.
@@ -129,7 +129,7 @@ async fn apply(changing: &Changing, waiting: &WaitFlags, path: &Path) -> Result<
         Waited::Ended((), time) => {
             print_line(&format!("Every region serves, after {}.", units::about(time)));
             if !plan.is_empty() {
-                print_line("Regions may have a single copy until you start new stores with --join.");
+                print_line("Regions may have a single replica until you start new stores with --join.");
                 print_line(
                     "Check `sheaf role list` and `sheaf setting list`, and repeat any change that is missing.",
                 );
@@ -187,7 +187,7 @@ impl Verified {
         let regions = units::counted(self.unserved_regions.len() as u64, "region");
         let ranges = units::counted(self.keys_without_copy.len() as u64, "key range");
         let mut text =
-            format!("UNAVAILABLE: {regions} without a leader or a majority, {ranges} without a copy\n\n");
+            format!("UNAVAILABLE: {regions} without a leader or a majority, {ranges} without a replica\n\n");
         text.extend(self.unserved_regions.iter().take(NAMED_MAX).map(|id| format!("region {id}\n")));
         text.extend(self.keys_without_copy.iter().take(NAMED_MAX).map(|keys| format!("keys {keys}\n")));
         text + "\nStart the stores that are down. If their disks are lost: sheaf recover plan --out plan.json"

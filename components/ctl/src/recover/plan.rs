@@ -85,7 +85,7 @@ impl Plan {
         let text =
             fs::read(path).map_err(|error| failure(Code::NotFound, "cannot be read").because(&error))?;
         let file: File = serde_json::from_slice(&text)
-            .map_err(|error| failure(Code::Refused, "is no plan").because(&error))?;
+            .map_err(|error| failure(Code::Refused, "is not a plan").because(&error))?;
         let message =
             file.plan.message().filter(|_| file.schema == SCHEMA && file.checksum == file.plan.checksum());
         Ok((file.plan, message.ok_or_else(|| failure(Code::Refused, "was edited after it was made"))?))
@@ -109,16 +109,15 @@ impl Plan {
             return "Every store answers: there is nothing to recover.".to_owned();
         }
         let regions = units::counted(self.regions_without_majority.len() as u64, "region");
-        let mut text = format!(
-            "The plan lets {regions} go on without a majority, each from its longest surviving log.\n"
-        );
+        let mut text =
+            format!("The plan recovers {regions} without a majority, each from its longest surviving log.\n");
         text += "Writes that only the lost stores had are gone, even if they were acknowledged.\n";
         text += "A transaction with such a write may be torn: its keys in other regions stay committed.\n";
         text += "The last changes of roles and settings may be lost too, and a revoked role may return.\n";
         if !self.keys_without_copy.is_empty() {
             let ranges = units::counted(self.keys_without_copy.len() as u64, "key range");
             text += &format!(
-                "ALL data is lost in {ranges} without a current copy. Outdated copies of them are deleted.\n"
+                "ALL data is lost in {ranges} without a current replica. Outdated replicas of them are deleted.\n"
             );
         }
         text + &format!("These stores can never return: {}.", units::listed(&self.lost_stores))
@@ -139,7 +138,7 @@ impl Plan {
                 if line.region == PLACEMENT_GROUP { "(placement)".to_owned() } else { line.keys.to_string() };
             let age = Duration::from_millis(units::now_millis().saturating_sub(line.last_write_at_millis));
             let loss = match line.last_write_at_millis {
-                0 => "any write; this copy has none".to_owned(),
+                0 => "any write; this replica has none".to_owned(),
                 _ => format!("writes of the last {}", units::about(age)),
             };
             [

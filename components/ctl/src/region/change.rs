@@ -31,7 +31,7 @@ pub(super) async fn merge(args: &Merge) -> Result<Code> {
     let change = StartOperation { neighbour_id, ..operation(region_id, ChangeKind::Merge, &[], None) };
     args.changing.rehearse(&context, &action, Change::StartOperation(change)).await?;
     if !args.changing.is_agreed(&format!(
-        "{} and {} become one region",
+        "{} and {} will become one region",
         described(&view),
         described(&other)
     ))? {
@@ -71,7 +71,7 @@ pub(super) async fn relocate(args: &Move) -> Result<Code> {
     let place = stores.iter().position(|store| store == from);
     let place = place.ok_or_else(|| no_copy(region_id, *from, &stores))?;
     if stores.contains(to) {
-        let text = format!("store {to} has a copy of region {region_id} already");
+        let text = format!("store {to} has a replica of region {region_id} already");
         let hint = format!(
             "name a store without one, or move only the leader: sheaf region lead {region_id} --on {to}"
         );
@@ -79,15 +79,15 @@ pub(super) async fn relocate(args: &Move) -> Result<Code> {
     }
     let (target, _) = context.store(*to).await?;
     if !target.takes_regions() {
-        let text = format!("store {to} takes no regions: it is {}", target.described_state());
+        let text = format!("store {to} accepts no regions: it is {}", target.described_state());
         return Err(Failure::new(Code::Refused, text));
     }
     stores[place] = *to;
     let action = format!("move region {region_id}");
     let change = operation(region_id, ChangeKind::SetStores, &stores, pinning.wire());
     changing.rehearse(&context, &action, Change::StartOperation(change)).await?;
-    let consequences =
-        format!("{}: its copy on store {from} moves to store {to}", described(&view)) + &losses(&view, *from);
+    let consequences = format!("{}: its replica on store {from} will move to store {to}", described(&view))
+        + &losses(&view, *from);
     if !changing.is_agreed(&(consequences + &pinning.remark(&context).await?))? {
         return Ok(Code::Done);
     }
@@ -107,8 +107,8 @@ pub(super) async fn change_peer(args: &Peer, is_added: bool) -> Result<Code> {
     let context = changing.endpoints.context()?;
     let view = context.region(region_id).await?.view;
     let (kind, verb) =
-        if is_added { (ChangeKind::AddPeer, "gets") } else { (ChangeKind::RemovePeer, "loses") };
-    let action = format!("change the copies of region {region_id}");
+        if is_added { (ChangeKind::AddPeer, "will get") } else { (ChangeKind::RemovePeer, "will lose") };
+    let action = format!("change the replicas of region {region_id}");
     changing
         .rehearse(
             &context,
@@ -123,10 +123,10 @@ pub(super) async fn change_peer(args: &Peer, is_added: bool) -> Result<Code> {
     let left_count = voters(&view).iter().filter(|id| **id != store_id).count();
     let remark = match is_added || left_count >= copies_wanted(&context.status().await?) as usize {
         true => held,
-        false => "\nPlacement makes a new one, because the setting copies asks for more.".to_owned(),
+        false => "\nPlacement will add another one, because the setting replicas asks for more.".to_owned(),
     };
     if !changing.is_agreed(&format!(
-        "{} {verb} a copy on store {store_id}{}{remark}",
+        "{} {verb} a replica on store {store_id}{}{remark}",
         described(&view),
         losses(&view, store_id)
     ))? {
@@ -154,8 +154,8 @@ pub(super) async fn lead(args: &Lead) -> Result<Code> {
     changing.rehearse(&context, &action, Change::StartOperation(change)).await?;
     let consequences = match leader_store(&view) {
         Some(store) if store == on => format!("store {on} leads region {region_id} already"),
-        Some(store) => format!("store {on} leads region {region_id} instead of store {store}"),
-        None => format!("store {on} leads region {region_id}, which has no leader now"),
+        Some(store) => format!("store {on} will lead region {region_id} instead of store {store}"),
+        None => format!("store {on} will lead region {region_id}, which has no leader now"),
     };
     if !changing.is_agreed(&(consequences + &pinning.remark(&context).await?))? {
         return Ok(Code::Done);
@@ -169,9 +169,10 @@ pub(super) async fn lead(args: &Lead) -> Result<Code> {
 pub(super) async fn compact(changing: &Changing, region_id: u64) -> Result<Code> {
     let context = changing.endpoints.context()?;
     let view = context.region(region_id).await?.view;
-    if !changing
-        .is_agreed(&format!("{} drops its log; a copy that lags then needs a snapshot", described(&view)))?
-    {
+    if !changing.is_agreed(&format!(
+        "{} will truncate its Raft log; a replica that lags then needs a snapshot",
+        described(&view)
+    ))? {
         return Ok(Code::Done);
     }
     let (peers, stores) = (region_of(&view).peers, store_lines(&context.status().await?));
@@ -215,8 +216,8 @@ fn voters(view: &RegionView) -> Vec<u64> {
 }
 
 fn no_copy(region_id: u64, store_id: u64, stores: &[u64]) -> Failure {
-    let text = format!("region {region_id} has no voting copy on store {store_id}");
-    Failure::new(Code::Refused, text).hint(format!("its copies are on stores {}", units::listed(stores)))
+    let text = format!("region {region_id} has no voting replica on store {store_id}");
+    Failure::new(Code::Refused, text).hint(format!("its replicas are on stores {}", units::listed(stores)))
 }
 
 pub(super) fn described(view: &RegionView) -> String {

@@ -26,7 +26,7 @@ const SHADES: [char; 6] = ['.', '-', '+', '*', '#', '@'];
 pub struct Args {
     #[command(flatten)]
     since: Since,
-    /// The requests that count.
+    /// The kind of requests to show.
     #[arg(long, value_enum, default_value_t)]
     by: Kind,
     #[command(flatten)]

@@ -48,11 +48,11 @@ pub(super) async fn split(args: &Split) -> Result<Code> {
     }
     let place = match (args.parts, args.at.as_slice()) {
         (Some(parts), _) => format!("into {parts} parts of about equal size"),
-        (None, []) => "at the middle of its bytes".to_owned(),
+        (None, []) => "in half by size".to_owned(),
         (None, keys) => format!("at \"{}\"", input::escaped(&keys.join("\", \""))),
     };
     let remark = args.pinning.remark(&context).await?;
-    if !changing.is_agreed(&format!("{} is split {place}{remark}", described(&view)))? {
+    if !changing.is_agreed(&format!("{} will be split {place}{remark}", described(&view)))? {
         return Ok(Code::Done);
     }
     let request = SplitRegionRequest {
@@ -90,7 +90,7 @@ async fn await_split(context: &Context, args: &Split, request: &SplitRegionReque
     match args.waiting.watch(look).await? {
         Waited::Ended(regions, _) => args.output.show(|| answer(request, &regions, args.key_format)).await,
         Waited::Left(code) => {
-            print_line(&format!("operation {id} goes on: sheaf op wait {id}"));
+            print_line(&format!("operation {id} is still running: sheaf op wait {id}"));
             Ok(code)
         }
     }
@@ -108,7 +108,7 @@ fn answer(request: &SplitRegionRequest, regions: &[Region], format: KeyFormat) -
     let parts: Vec<_> =
         parts.map(|(id, from, to)| json!({ "id": id, "start_key": from, "end_key": to })).collect();
     let head = format!(
-        "region {} is split. There are {} now:",
+        "region {} was split into {}:",
         request.region_id,
         units::counted(regions.len() as u64, "region")
     );

@@ -63,7 +63,7 @@ pub(crate) async fn answer(
         || format!("no region has any {amount}"),
         |line| format!("region {} has {} % of all {amount}", line.id, line.share_percent),
     );
-    let next = first.map(|line| format!("To divide it: sheaf region split {} --parts 4", line.id));
+    let next = first.map(|line| format!("To split it: sheaf region split {} --parts 4", line.id));
     Ok(Answer::new("sheaf.region.top/v1", json!({ "regions": lines }), head)
         .table("regions", table(&lines))
         .dated(&status)

@@ -22,11 +22,11 @@ pub(super) async fn answer(context: &Context, region_id: u64) -> Result<Answer> 
         true => (Verdict::Unknown, "placement does not answer".to_owned()),
         false => await_verdict(context, region_id).await?,
     };
-    let (word, code) = match verdict {
-        Verdict::Sound => ("sound", Code::Done),
-        Verdict::Damaged => ("damaged", Code::Attention),
-        Verdict::Disputed => ("disputed", Code::Attention),
-        Verdict::Unknown | Verdict::Unspecified => ("unverified", Code::Partial),
+    let (word, state, code) = match verdict {
+        Verdict::Sound => ("sound", "healthy", Code::Done),
+        Verdict::Damaged => ("damaged", "corrupt", Code::Attention),
+        Verdict::Disputed => ("disputed", "disputed", Code::Attention),
+        Verdict::Unknown | Verdict::Unspecified => ("unverified", "unverified", Code::Partial),
     };
     let mut data = json!({ "id": region_id, "verdict": word, "reason": text });
     let mut keys = Vec::new();
@@ -38,7 +38,7 @@ pub(super) async fn answer(context: &Context, region_id: u64) -> Result<Answer> 
             Err(failure) => keys.push(format!("The keys could not be compared.\n{failure}")),
         }
     }
-    Ok(Answer::new("sheaf.region.verify/v1", data, format!("region {region_id} is {word}: {text}"))
+    Ok(Answer::new("sheaf.region.verify/v1", data, format!("region {region_id} is {state}: {text}"))
         .dated(&status)
         .foot(keys)
         .foot((code == Code::Attention).then_some("For more: sheaf explain damaged"))
@@ -64,7 +64,7 @@ async fn await_verdict(context: &Context, region_id: u64) -> Result<(Verdict, St
         let found = context.request(&action, async |mut admin| admin.verify_region(request).await).await?;
         since_millis = found.since_millis;
         Ok(match found.verdict() == Verdict::Unspecified {
-            true => Progress::Running(format!("the stores compare their copies of region {region_id}")),
+            true => Progress::Running(format!("the stores compare their replicas of region {region_id}")),
             false => Progress::Ended((found.verdict(), found.text)),
         })
     };

@@ -47,7 +47,7 @@ pub enum Verb {
         #[command(flatten)]
         reading: Reading,
     },
-    /// Say whether every region keeps a majority if this store stops now. The exit code is 0 only if it does.
+    /// Check whether every region keeps a majority if this store stops now. The exit code is 0 only if it does.
     #[command(after_help = "Example: sheaf store ok-to-stop 2")]
     OkToStop {
         #[command(flatten)]
@@ -55,14 +55,14 @@ pub enum Verb {
         #[command(flatten)]
         args: restart::Args,
     },
-    /// Move every copy and every leader off a store, dead or alive, and wait until it is empty.
+    /// Move every replica and every leader off a store, dead or alive, and wait until it is empty.
     #[command(
         after_help = "Example: sheaf store drain 4 --leaders-only --yes\nExample: sheaf store drain 4 --yes\nExample: sheaf store drain 4 --undo --yes"
     )]
     Drain {
         #[command(flatten)]
         store: Id,
-        /// End the drain: the store takes regions again.
+        /// Cancel the drain: the store accepts replicas again.
         #[arg(long, conflicts_with_all = ["detach", "timeout"])]
         undo: bool,
         /// Move only the leaders, as before maintenance. The store leads again after --undo, or after its restart.
@@ -73,7 +73,7 @@ pub enum Verb {
         #[command(flatten)]
         changing: Changing,
     },
-    /// Give the space of expired, deleted and replaced values back to a store's disk now. Stores also do that by themselves.
+    /// Reclaim the disk space of expired, deleted and overwritten values now. Stores also do this in the background.
     #[command(after_help = "Example: sheaf store reclaim 2 --yes")]
     Reclaim {
         #[command(flatten)]
@@ -151,7 +151,7 @@ pub(crate) async fn show(context: &Context, store_id: u64) -> Result<Answer> {
         .foot(line.pace.map(|pace| format!("engine: {}", pace.engine())))
         .foot(line.labels.iter().map(|label| format!("label: {label}")))
         .foot(differing.iter().map(|setting| format!("unlike most stores: {setting}")))
-        .foot(line.obstacle.map(|obstacle| format!("It cannot be emptied yet: {obstacle}")))
+        .foot(line.obstacle.map(|obstacle| format!("It cannot be drained yet: {obstacle}")))
         .foot([format!("Its regions: sheaf region list --store {store_id}")]))
 }
 
@@ -159,7 +159,9 @@ async fn resign(changing: &Changing, waiting: &WaitFlags, store_id: u64) -> Resu
     let context = changing.endpoints.context()?;
     let (line, _) = context.store(store_id).await?;
     let count = units::counted(line.leads.unwrap_or_default(), "region");
-    if !changing.is_agreed(&format!("store {store_id}: other stores lead its {count}. Its copies stay"))? {
+    if !changing
+        .is_agreed(&format!("store {store_id}: other stores will lead its {count}. Its replicas stay"))?
+    {
         return Ok(Code::Done);
     }
     op::wait(&context, waiting, context.set_resigned(store_id, true).await?).await
@@ -194,7 +196,7 @@ async fn regions_on(
 
 fn drain_consequences(status: &ClusterStatusResponse, store_id: u64, regions: &[RegionView]) -> String {
     if regions.is_empty() {
-        return format!("store {store_id} has no regions, and gets none any more");
+        return format!("store {store_id} has no regions, and will get no new ones");
     }
     let has_group = regions.iter().any(|view| region_of(view).id == RegionId::PLACEMENT.0);
     let size = regions.iter().map(|view| view.size_bytes).sum();
@@ -203,7 +205,7 @@ fn drain_consequences(status: &ClusterStatusResponse, store_id: u64, regions: &[
     let others: Vec<u64> = others.map(|store| store.id).collect();
     let wanted = status.settings.as_ref().map_or(0, |settings| settings.voter_count as usize);
     let mut text = format!(
-        "store {store_id}: {}{} ({}) must move to other stores. Those that take regions: {}",
+        "store {store_id}: {}{} ({}) must move to other stores. Available stores: {}",
         units::counted((regions.len() - usize::from(has_group)) as u64, "region"),
         if has_group { " and the placement group" } else { "" },
         units::estimated(&units::size(size)),
@@ -211,7 +213,7 @@ fn drain_consequences(status: &ClusterStatusResponse, store_id: u64, regions: &[
     );
     if others.len() < wanted {
         text.push_str(&format!(
-            "\n{wanted} copies of each region are wanted, so the drain cannot end before a store is added"
+            "\n{wanted} replicas of each region are wanted, so the drain cannot end before a store is added"
         ));
     }
     text
@@ -220,14 +222,16 @@ fn drain_consequences(status: &ClusterStatusResponse, store_id: u64, regions: &[
 async fn fill(changing: &Changing, store_id: u64) -> Result<Code> {
     let context = changing.endpoints.context()?;
     let (line, _) = context.store(store_id).await?;
-    if changing.is_agreed(&format!("the drain of store {store_id} ends, and it keeps its copies"))? {
+    if changing.is_agreed(&format!(
+        "the drain of store {store_id} will be cancelled, and the store keeps its replicas"
+    ))? {
         let request = DrainRequest { store_id, is_undone: true };
         let action = format!("end the drain of store {store_id}");
         context.request(&action, async |mut admin| admin.drain(request).await).await?;
         if line.state != "down" {
             context.set_resigned(store_id, false).await?;
         }
-        print_line(&format!("store {store_id} takes regions again"));
+        print_line(&format!("store {store_id} accepts replicas again"));
     }
     Ok(Code::Done)
 }
@@ -243,7 +247,7 @@ async fn forget(changing: &Changing, store_id: u64) -> Result<Code> {
     match row.as_ref().map(|row| row.state()) {
         None => return Err(no_store(store_id)),
         Some(StoreState::Removed) => {
-            print_line(&format!("store {store_id} was removed before"));
+            print_line(&format!("store {store_id} was already removed"));
             return Ok(Code::Done);
         }
         Some(StoreState::Up | StoreState::Draining | StoreState::Unspecified) => {}
@@ -258,7 +262,7 @@ async fn forget(changing: &Changing, store_id: u64) -> Result<Code> {
         let count = units::counted(lost as u64, "region");
         Failure::new(
             Code::Refused,
-            format!("store {store_id} is still needed: it has copies of {count} without a majority"),
+            format!("store {store_id} is still needed: it has replicas of {count} without a majority"),
         )
         .hint("start the stores that are down. If their disks are lost: sheaf recover plan --out plan.json")
     };
@@ -266,9 +270,9 @@ async fn forget(changing: &Changing, store_id: u64) -> Result<Code> {
     let change = SetStoreState { store_id, state: StoreState::Removed.into(), author: String::new() };
     changing.rehearse(&context, &action, Change::SetStoreState(change)).await.map_err(advised)?;
     let consequences = match regions.as_slice() {
-        [] => format!("store {store_id} has no copy of any region. Its id is retired and never comes back"),
+        [] => format!("store {store_id} has no replica of any region. Its id will be retired permanently"),
         regions => format!(
-            "Store {store_id} still has copies of {} (first: region {}). The cluster refuses to forget it while it needs one",
+            "Store {store_id} still has replicas of {} (first: region {}). The cluster refuses to forget it while it needs one",
             units::counted(regions.len() as u64, "region"),
             region_of(&regions[0].view).id
         ),
@@ -279,7 +283,7 @@ async fn forget(changing: &Changing, store_id: u64) -> Result<Code> {
             .request(&action, async |mut admin| admin.forget_store(request).await)
             .await
             .map_err(advised)?;
-        print_line(&format!("store {store_id} is removed for good: no region needs it"));
+        print_line(&format!("store {store_id} is removed permanently: no region needs it"));
     }
     Ok(Code::Done)
 }
@@ -289,7 +293,7 @@ async fn introduce(changing: &Changing) -> Result<Code> {
     let request = IntroduceRequest { addresses: changing.endpoints.context()?.addresses() };
     let named = request.addresses.join(", ");
     if !changing.is_agreed(&format!(
-        "Every store asks which store listens at {named}, and corrects its address book"
+        "Every store will ask which store listens at {named}, and correct its address book"
     ))? {
         return Ok(Code::Done);
     }

@@ -19,7 +19,7 @@ const APPLY_DELAY: Duration = Duration::from_millis(500);
 /// The flags of `store reclaim`.
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// Also delete the copies of removed peers, which the store keeps for up to an hour.
+    /// Also delete the data of removed replicas, which the store keeps for up to an hour.
     #[arg(long)]
     trash: bool,
     /// Wait at most this long (such as 30s or 5min). Default: until it has ended.
@@ -86,7 +86,7 @@ pub(super) async fn run(store_id: u64, args: Args) -> Result<Code> {
     };
     let freed = units::size(before.used_bytes.saturating_sub(after.used_bytes));
     print_line(&format!(
-        "store {store_id} has freed {freed} in {}, and takes {}",
+        "store {store_id} has freed {freed} in {}, and uses {}",
         units::about(took),
         units::size(after.used_bytes)
     ));
@@ -95,12 +95,12 @@ pub(super) async fn run(store_id: u64, args: Args) -> Result<Code> {
 
 fn consequences(store_id: u64, before: &DiskUse, empties_trash: bool) -> String {
     let trash = if empties_trash {
-        format!(". Its trash ({}) is deleted for good", units::size(before.trash_bytes))
+        format!(". Its trash ({}) will be deleted permanently", units::size(before.trash_bytes))
     } else {
         String::new()
     };
     format!(
-        "store {store_id} takes {}. It rewrites up to all of that, and requests may be slower meanwhile{trash}",
+        "store {store_id} uses {}. It will rewrite up to all of that, and requests may be slower meanwhile{trash}",
         units::size(before.used_bytes)
     )
 }
@@ -122,7 +122,7 @@ fn tell_rest(after: &DiskUse, vitals: &Vitals, failed_count: u64) -> Code {
             )
         }),
         after.lacked_room.then(|| {
-            "the disk had no room to rewrite a part of the data: make room, and run this again".to_owned()
+            "the disk had too little free space to rewrite a part of the data: free up space, and run this again".to_owned()
         }),
     ];
     problems.iter().flatten().for_each(|problem| print_error(problem));

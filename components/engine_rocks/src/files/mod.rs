@@ -199,8 +199,8 @@ fn check_reach(path: &Path, Reach(reached): Reach, synced: &Path) -> Result<()> 
         return Ok(());
     }
     let message = format!(
-        "{} holds {reached} writes, and {} counts {noted}: the folder, its file MANIFEST-* or a file *.log in it was deleted, \
-         cut or replaced by an older copy",
+        "{} holds {reached} writes, and {} counts {noted}: the folder, its file MANIFEST-* or a file *.log in it was \
+         deleted, truncated or replaced by an older copy",
         path.display(),
         synced.display()
     );

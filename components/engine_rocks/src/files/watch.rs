@@ -118,7 +118,7 @@ pub(super) fn is_same_file(file: &File, path: &Path) -> io::Result<bool> {
 }
 
 pub(super) fn lost(path: &Path) -> String {
-    format!("{} was deleted, cut or replaced", path.display())
+    format!("{} was deleted, truncated or replaced", path.display())
 }
 
 fn tail_of(file: &File, len: u64) -> io::Result<Vec<u8>> {

@@ -81,7 +81,7 @@ pub(super) fn decode_answer(bytes: &[u8]) -> Result<Kept, Malformed> {
         [VALUE, value @ ..] => Ok(Kept::Previous(Some(Bytes::copy_from_slice(value)))),
         [TOO_LARGE] => Ok(Kept::TooLarge),
         [PARTS, keys @ ..] => {
-            decode_parts(keys).map(Kept::Parts).ok_or(Malformed { reason: "a key is cut short" })
+            decode_parts(keys).map(Kept::Parts).ok_or(Malformed { reason: "a key is truncated" })
         }
         _ => Err(Malformed { reason: "unknown kind of answer" }),
     }

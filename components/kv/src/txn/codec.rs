@@ -18,7 +18,7 @@ use types::txn::{Lock, LockKind, Timestamp};
 
 use crate::{keys::TxnRow, value::Malformed};
 
-const CUT_SHORT: Malformed = Malformed { reason: "the row of a transaction is cut short" };
+const CUT_SHORT: Malformed = Malformed { reason: "the row of a transaction is truncated" };
 pub(super) const NO_VALUE: Malformed = Malformed { reason: "the row of a large value is missing" };
 const UNKNOWN_BYTE: Malformed = Malformed { reason: "the row of a transaction has an unknown flag" };
 

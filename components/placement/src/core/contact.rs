@@ -61,7 +61,7 @@ pub struct Introduction {
 
 /// The reason why a store must not run any more.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("a recovery has declared store {own} lost for good, says store {by}")]
+#[error("a recovery has declared store {own} lost permanently, says store {by}")]
 pub struct Fenced {
     pub own: StoreId,
     pub by: StoreId,

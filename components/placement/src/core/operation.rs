@@ -96,7 +96,7 @@ impl Operation {
         let switching = "the voters are being exchanged";
         let mut changing = self.goal.peers().iter().filter(|peer| !has_role(region, peer)).peekable();
         if self.goal.absorbs().is_some() {
-            "the regions are being merged, which needs all of their peers"
+            "the regions are being merged, which needs all of their replicas"
         } else if self.is_done(region, seen) {
             ""
         } else if seen.leader.is_none() {
@@ -106,11 +106,11 @@ impl Operation {
         } else if region.configuration().is_joint() {
             switching
         } else if self.goal.peers().iter().any(|peer| region.find_peer(peer.id).is_none()) {
-            "new peers are being added"
+            "new replicas are being added"
         } else if changing.peek().is_none() {
-            "peers are being dropped"
+            "replicas are being dropped"
         } else if changing.any(|peer| seen.pending_peers.contains(&peer.id)) {
-            "a new peer is being brought up to date"
+            "a new replica is being brought up to date"
         } else {
             switching
         }

@@ -61,7 +61,7 @@ impl RelayedChange {
     /// Returns the refusal of a store that is no member, and the error for it. The error allows a retry: the store may be
     /// so new that the address book lacks it, or repeat the very request that has removed it.
     pub(super) fn refused(store_id: StoreId, call: Call) -> (Box<RelayedChange>, Error) {
-        let reason = format!("store {store_id} is no member of the cluster: ask another store");
+        let reason = format!("store {store_id} is not a member of the cluster: ask another store");
         let change = RelayedChange { store_id, call, refusal: Some(reason.clone()) };
         (Box::new(change), Error::Unavailable { reason })
     }

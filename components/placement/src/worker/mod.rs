@@ -322,7 +322,7 @@ impl PlacementWorker {
     fn order(&self, region_id: RegionId, action: AdminAction) {
         let responder = store::Responder::new(move |result| {
             if let Err(error) = result {
-                tracing::info!(region = %region_id, %error, "a peer cannot follow an order of placement yet");
+                tracing::info!(region = %region_id, %error, "a replica cannot follow an order of placement yet");
             }
         });
         self.store.admin(AdminRequest { region_id, action, responder });

@@ -111,7 +111,7 @@ impl Line {
             && let Some(late) = self.batches.pop_front()
         {
             self.read_count -= late.reads.len();
-            let error = Error::late("the read waited for too long to be begun");
+            let error = Error::late("the read waited too long in the queue");
             refuse_late(late.reads.map(|read| read.responder), &error);
         }
     }

@@ -33,5 +33,5 @@ pub(crate) fn refuse_late<T>(responders: impl IntoIterator<Item = Responder<T>>,
 /// Drops a request whose client no longer waits. Nothing was done for it.
 pub(crate) fn drop_request<T>(responder: Responder<T>) {
     metrics::counter!(telemetry::names::REQUESTS_DROPPED, "reason" => "not_awaited").increment(1);
-    responder.reply(Err(Error::busy("the client has left, or its time limit has passed")));
+    responder.reply(Err(Error::busy("the client has disconnected or timed out")));
 }

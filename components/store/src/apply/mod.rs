@@ -136,7 +136,7 @@ impl ApplyWorker {
                 return self.fail(region_id, "apply entries", &error);
             };
             if applier.is_halted {
-                let error = Error::Undetermined("this copy of the region is damaged");
+                let error = Error::Undetermined("this replica of the region is corrupt");
                 return committed.proposals.into_iter().for_each(|proposal| proposal.answer(&error));
             }
             match applier.apply(committed, &*self.shared.kv, &mut self.round, &mut self.effects) {

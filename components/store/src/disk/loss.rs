@@ -51,7 +51,8 @@ impl Holdings {
             return Err("a repair needs cluster version 2".to_owned());
         } else if keys::OWN_RANGES.iter().any(|[start_key, end_key]| is_lost(start_key, end_key)) {
             return Err(
-                "the damage may have taken the rows in which the store describes its peers".to_owned()
+                "the corruption may have destroyed the rows in which the store describes its replicas"
+                    .to_owned(),
             );
         }
         for (peer_id, region) in &self.0 {
@@ -62,7 +63,7 @@ impl Holdings {
                     .ranges()
                     .any(|it| is_lost(&it.start_key, &it.end_key))
             {
-                return Err(format!("region {} has no other copy", region.id));
+                return Err(format!("region {} has no other replica", region.id));
             }
         }
         // The key holds both ends, so that a second loss replaces no row.

@@ -81,14 +81,15 @@ impl Store {
         let (inner, region_id, began) = (&self.inner, read.region_id, self.inner.clock.monotonic());
         let pin = inner.pins.renew(began, read.pin_id).ok_or_else(|| {
             Error::Refused(
-                "the pin is gone: the store has restarted, its disk is full, or nobody has read for long"
+                "the snapshot for this backup or export is gone: the store has restarted, its disk is full, or the snapshot was idle for too long"
                     .to_owned(),
             )
         })?;
         let found = self.find_pinned(&pin, region_id)?.filter(|_| region_id != RegionId::PLACEMENT);
         let found = found.filter(|(peer, _)| peer.region.range.contains_range(&read.range));
-        let (peer, time) = found
-            .ok_or_else(|| Error::Invalid(format!("the pin has no region {region_id} with these keys")))?;
+        let (peer, time) = found.ok_or_else(|| {
+            Error::Invalid(format!("the snapshot has no region {region_id} with these keys"))
+        })?;
         let (scope, snapshot) = (ReadScope { region_id, range: &peer.region.range, time }, &*pin.snapshot);
         let budget = || Budget::new(inner.ledger.slice_bytes(SNAPSHOT_CHUNK_BYTES));
         let page = kv::read::page(&read.range, &scope, snapshot, &mut budget()).and_then(|raw| {

@@ -35,13 +35,13 @@ impl Store {
             return Err(Error::Refused("a store cannot declare itself lost".to_owned()));
         }
         if let Some(living) = news.iter().find(|store| !fence.is_silent(now, **store)) {
-            return Err(Error::Refused(format!("store {living} was heard a moment ago, or may have been")));
+            return Err(Error::Refused(format!("store {living} was alive a moment ago, or may have been")));
         }
         if news.is_empty() {
             return Ok(());
         }
         fence.save(&news, &*self.inner.log)?;
-        tracing::warn!(stores = ?news, "these stores are lost for good: nothing is taken from them any more");
+        tracing::warn!(stores = ?news, "these stores are lost permanently: their messages are ignored");
         Ok(())
     }
 

@@ -28,7 +28,7 @@ impl Store {
         let (version, command) = (self.inner.version.get(), &proposal.request.command);
         let has_owner = proposal.request.owner > 0 || matches!(command, Command::Fence { .. });
         let error = if has_owner && !version.has(Feature::RestoreOwners) {
-            Error::busy("the store has not heard of cluster version 3")
+            Error::busy("the store does not yet know of cluster version 3")
         } else if !version.has(Feature::LargePrewrites) && command.expanded_bytes() > COMMAND_BYTES_MAX {
             from_invalid(
                 &kv::Invalid::TooLarge { size_bytes: command.expanded_bytes() },

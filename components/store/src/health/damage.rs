@@ -59,7 +59,7 @@ impl Damage {
     /// Logs the damage of a region, and does what its cause demands.
     pub(crate) fn report(&self, region_id: RegionId, cause: Cause<'_>) {
         let region = region_id.0;
-        let damaged = || format!("the data of region {region} on this store is damaged");
+        let damaged = || format!("the data of region {region} on this store is corrupt");
         match cause {
             Cause::Peer { doing, error } => {
                 tracing::error!(region, doing, %error, "{}", damaged());

@@ -190,11 +190,11 @@ impl Witnesses {
         match (had_warned, missing.is_empty()) {
             (false, false) => tracing::warn!(
                 witnesses = ?Vec::from_iter(missing.iter().map(|id| id.0)),
-                "this store votes although not every witness has confirmed its data directory: \
-                 if that was restored from a snapshot or a copy, stop the store now"
+                "this store votes although some stores have not confirmed that its data directory is current: if it was \
+                 restored from a snapshot or a copy, stop the store now"
             ),
             (true, true) => {
-                tracing::info!(name: telemetry::EVENT, "no witness of this store's data directory is missing any more");
+                tracing::info!(name: telemetry::EVENT, "this store's data directory needs no further confirmation");
             }
             (false, true) | (true, false) => {}
         }

@@ -88,7 +88,7 @@ impl Scrubber {
             }
             Err(error) if self.parts.damage.note(digest.region_id, &error) => {}
             Err(error) => {
-                tracing::error!(region = digest.region_id.0, %error, "the files of a copy cannot be checked")
+                tracing::error!(region = digest.region_id.0, %error, "the files of a replica cannot be checked")
             }
         }
         true

@@ -213,11 +213,11 @@ impl Scan {
 
 fn check_count(region_id: RegionId, part_count: u64) -> Result<()> {
     if region_id == RegionId::PLACEMENT {
-        return Err(Error::Invalid("the placement group has no keys to divide".to_owned()));
+        return Err(Error::Invalid("the placement group has no keys to split".to_owned()));
     }
     if !(2..=COUNT_PARTS_MAX).contains(&part_count) {
         return Err(Error::Invalid(format!(
-            "a region is divided into 2 to {COUNT_PARTS_MAX} parts, not {part_count}"
+            "a region is split into 2 to {COUNT_PARTS_MAX} parts, not {part_count}"
         )));
     }
     Ok(())

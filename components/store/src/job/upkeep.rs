@@ -188,8 +188,11 @@ impl Upkeep {
         self.working_bytes[0] = self.working_bytes[0].max(working_bytes);
         if is_full != before.is_full() {
             self.parts.background.set_space_scarce(is_full);
-            let news =
-                if is_full { "is full: make room on it, or drain the store" } else { "has room again" };
+            let news = if is_full {
+                "is full: free up space on it, or drain the store"
+            } else {
+                "has free space again"
+            };
             tracing::warn!(free_bytes = free, reserve_bytes = reserve, "the disk {news}");
             self.parts.router.snapshot.send(SnapshotMail::DiskFull(is_full));
         }

@@ -150,7 +150,7 @@ impl Liveness {
             // meanwhile.
             tracing::debug!(
                 store = from.0,
-                "the wall clock of another store has gained on this one's clocks"
+                "the wall clock of another store has jumped ahead of this one's clocks"
             );
             self.parts.health.distrust_leases(now);
         }
@@ -187,7 +187,7 @@ impl Liveness {
         if store.following == digest {
             return;
         }
-        tracing::debug!(store = from.0, theirs = ?digest, ours = ?store.following, "sleepers are compared");
+        tracing::debug!(store = from.0, theirs = ?digest, ours = ?store.following, "comparing idle regions");
         metrics::counter!(names::SLEEP_COMPARISONS).increment(1);
         let mut outbox = Outbox::default();
         outbox.push(from, Lane::Liveness, StoreMessage::Sleep(SleepMessage::Compare));

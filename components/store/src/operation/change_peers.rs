@@ -140,7 +140,7 @@ impl Peer {
     pub(super) fn transfer_leader_to_store(&mut self, now: Instant, to: StoreId) -> Result<()> {
         let transferee = self.region().and_then(|region| region.find_peer_on(to));
         let transferee =
-            transferee.ok_or_else(|| Error::Refused(format!("the region has no peer on store {to}")))?;
+            transferee.ok_or_else(|| Error::Refused(format!("the region has no replica on store {to}")))?;
         self.transfer_leader(now, transferee.id).map_err(|error| Error::Refused(error.to_string()))
     }
 
@@ -159,7 +159,7 @@ impl Peer {
         let stage = if self.group.configuration().is_joint() {
             "the voters are being exchanged"
         } else {
-            "peers are being added, caught up or dropped"
+            "replicas are being added, caught up or dropped"
         };
         Error::Changing { region_id: self.region_id, change_id: running.change_id, stage }
     }
@@ -218,7 +218,7 @@ impl Peer {
             SafeStep::HandOver(to) => self.transfer_leader(now, to),
             SafeStep::Propose(peers) => {
                 let proposal = ConfigurationChange { peers, change_id: change.change_id };
-                tracing::debug!(change = change.change_id, peers = ?proposal.peers, "propose peers");
+                tracing::debug!(change = change.change_id, peers = ?proposal.peers, "propose replicas");
                 if let Some(running) = &mut self.operations.change {
                     running.has_begun = true;
                 }
@@ -226,7 +226,7 @@ impl Peer {
             }
         };
         if let Err(error) = result {
-            tracing::debug!(%error, change = change.change_id, "the next step of a peer change is not possible yet: the leader tries again");
+            tracing::debug!(%error, change = change.change_id, "the next step of a replica change is not possible yet: the leader tries again");
         }
         self.operations.next_step = self.operations.next_step.min(now + CHANGE_INTERVAL);
     }
@@ -254,7 +254,7 @@ impl Applier {
             region.epoch.conf_version += 1;
         }
         region.peers = change.peers;
-        tracing::debug!(region = region.id.0, epoch = ?region.epoch, peers = ?region.peers, "peers changed");
+        tracing::debug!(region = region.id.0, epoch = ?region.epoch, peers = ?region.peers, "replicas changed");
         self.change_region(region, engine, round)
     }
 }

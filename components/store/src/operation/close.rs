@@ -56,7 +56,7 @@ impl RaftWorker {
             region = region_id.0,
             peer = peer.me.id.0,
             by = closing.closed_by.0,
-            "this peer ends: its region was absorbed"
+            "removing this replica: its region was merged"
         );
         match &closing.successor {
             // Nothing behind the last entry with an effect was or will be carried out.

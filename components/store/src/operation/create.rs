@@ -36,7 +36,7 @@ impl RaftWorker {
             tracing::debug!(
                 region,
                 other = other.0,
-                "no peer is created: another region has some of its keys here"
+                "no replica is created: another region has some of its keys here"
             );
             return false;
         }
@@ -44,7 +44,11 @@ impl RaftWorker {
             return false;
         }
         if self.is_barred(envelope.region_id, envelope.to.id) {
-            tracing::debug!(region, peer = envelope.to.id.0, "no peer is created: this one has ended here");
+            tracing::debug!(
+                region,
+                peer = envelope.to.id.0,
+                "no replica is created: this one was removed from this store"
+            );
             return false;
         }
         self.add_empty_peer(now, envelope.region_id, envelope.to, range.clone());
@@ -76,7 +80,7 @@ impl RaftWorker {
         let group = RaftGroup::new(options, initial, now);
         let view = RegionView::new(ViewState::new(region_id, me));
         self.shared.views.insert(region_id, Arc::clone(&view));
-        tracing::info!(region = region_id.0, peer = me.id.0, "this peer begins without data");
+        tracing::info!(region = region_id.0, peer = me.id.0, "created an empty replica");
         let start = PeerStart {
             region_id,
             me,

@@ -187,7 +187,7 @@ impl Applier {
         };
         let (region, position) = (&self.region, entry.position());
         if let Err(error) = check(&command, region, self.merge_part()) {
-            tracing::info!(region = region.id.0, %error, "a command of the region is void: the region has changed");
+            tracing::info!(region = region.id.0, %error, "a command of the region is ignored: the region has changed");
             return Ok(None);
         }
         match (command, self.merge_part()) {

@@ -93,7 +93,7 @@ impl Shared {
         if !is_known {
             self.damage.keep_error(error);
             let region = region_id.0;
-            tracing::error!(region, doing, %error, "the data of region {region} on this store is damaged");
+            tracing::error!(region, doing, %error, "the data of region {region} on this store is corrupt");
             self.router.send_operation(region_id, OperationMail::Isolate(Isolation::Failed(peer_id)));
         }
         true
@@ -109,7 +109,7 @@ impl RaftWorker {
             || peer.delays_quarantine(now)
             || !self.shared.version.get().has(Feature::Scrub)
         {
-            return Err(Error::busy("the peer cannot go into quarantine yet"));
+            return Err(Error::busy("the replica cannot go into quarantine yet"));
         }
         let (key, value) = row_of(peer);
         self.out.batch.local_rows.push((key, Some(value)));
@@ -188,7 +188,7 @@ impl Peer {
         let region = self.region_id.0;
         tracing::warn!(
             region,
-            "the copy of region {region} on this store is in quarantine until it is replaced"
+            "the replica of region {region} on this store is in quarantine until it is replaced"
         );
     }
 }

@@ -254,7 +254,7 @@ impl Peer {
     /// Takes a message from another store's peer. Returns whether the Raft group has got it.
     pub(crate) fn on_message(&mut self, now: Instant, envelope: RaftEnvelope) -> bool {
         if envelope.to.id != self.me.id {
-            tracing::debug!(to = envelope.to.id.0, "drop a message for another peer of this store");
+            tracing::debug!(to = envelope.to.id.0, "drop a message for another replica of this store");
             // A sender that wants to have another peer here may know that this one was removed.
             self.note_sender(envelope.from);
             self.contact.hasten_question(now);

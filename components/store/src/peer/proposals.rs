@@ -313,7 +313,7 @@ impl Peer {
         let entry_bytes = (payload.len() + Entry::OVERHEAD_BYTES) as u64;
         let missing_bytes = entry_bytes.saturating_sub(reservation.bytes());
         if !reservation.grow(usize::try_from(missing_bytes).unwrap_or(usize::MAX)) {
-            let error = Error::busy("too many bytes are under way on this store");
+            let error = Error::busy("too many bytes are in flight on this store");
             return self.refuse_entry(index, responders, &error);
         }
         reservation.move_to(Account::Entries);

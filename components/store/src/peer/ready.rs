@@ -156,8 +156,8 @@ impl Peer {
             tracing::error!(
                 region = self.region_id.0,
                 peer = lost.0,
-                "a peer has lost entries that it had acknowledged: the disk of its store is faulty; remove that store, \
-                 and let the region get another peer"
+                "a replica has lost entries that it had acknowledged: the disk of its store is faulty; remove that \
+                 store, and let the region get another replica"
             );
         }
         self.note_divergence(shared, &ready);
@@ -260,7 +260,7 @@ impl Peer {
         outbox: &mut Outbox,
     ) {
         let Some(to) = self.find_identity(message.to) else {
-            tracing::debug!(to = message.to.0, "drop a message: no address known for the peer's store");
+            tracing::debug!(to = message.to.0, "drop a message: no address known for the replica's store");
             return;
         };
         let range = self.range_for(message.to, shared);

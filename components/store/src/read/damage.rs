@@ -13,7 +13,7 @@ impl Damage {
         let voter_count = region.peers.iter().filter(|peer| peer.role != PeerRole::Learner).count();
         if self.note(region.id, &error) && voter_count > 1 {
             return Error::busy(
-                "this copy of the region is damaged, and its store hands over the leadership",
+                "this replica of the region is corrupt, and its store hands over the leadership",
             );
         }
         from_kv(error, region)

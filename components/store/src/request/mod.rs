@@ -120,7 +120,7 @@ impl Proposal {
         let size_bytes = kv::command::size_bytes(&self.request.command);
         let Some(reservation) = ledger.reserve(account, size_bytes + PROPOSAL_OVERHEAD_BYTES) else {
             metrics::counter!(telemetry::names::PROPOSE_BUSY).increment(1);
-            self.responder.reply(Err(Error::busy("too many bytes are under way on this store")));
+            self.responder.reply(Err(Error::busy("too many bytes are in flight on this store")));
             return None;
         };
         Some(Admitted { proposal: self, arrived, size_bytes, reservation })

@@ -282,8 +282,8 @@ impl RaftWorker {
                 peer = from.id.0,
                 %term,
                 %own_term,
-                "a store claims a term that its region can hardly have reached, and is not believed: if this goes on, its memory \
-                 or disk may be faulty; move its peers to another store"
+                "ignoring an implausibly high term from another store: if this continues, its memory or disk may be \
+                 faulty; move its replicas to another store"
             );
         }
     }

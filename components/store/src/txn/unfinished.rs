@@ -27,7 +27,7 @@ pub(crate) fn rest_of(
         responder
     } else {
         // The primary may be committed by now.
-        let unknown = |_| Error::Undetermined("a commit of many bytes was cut short");
+        let unknown = |_| Error::Undetermined("a large commit was interrupted");
         Responder::new(move |result: Result<Outcome>| responder.reply(result.map_err(unknown)))
     };
     again(region_id, owner, rest, responder)

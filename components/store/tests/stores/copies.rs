@@ -165,7 +165,7 @@ fn a_store_that_votes_without_a_witness_says_so_until_that_has_spoken() {
     });
     let said = Vec::from_iter(lines.iter().filter(|line| line.contains("data directory")));
     assert!(
-        matches!(said[..], [warning, end] if warning.contains("WARN") && warning.contains("witnesses=[1000]") && end.contains("any more")),
+        matches!(said[..], [warning, end] if warning.contains("WARN") && warning.contains("witnesses=[1000]") && end.contains("no further confirmation")),
         "{said:#?}"
     );
 }

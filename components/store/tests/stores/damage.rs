@@ -66,7 +66,7 @@ pub(crate) fn ended(action: impl FnOnce()) -> (Vec<RegionId>, String) {
 fn assert_ends(region_id: RegionId, cause: &str, action: impl FnOnce()) {
     let (regions, reason) = ended(action);
     assert_eq!(regions, [region_id], "{reason}");
-    let expected = format!("the data of region {region_id} on this store is damaged: {cause}");
+    let expected = format!("the data of region {region_id} on this store is corrupt: {cause}");
     assert!(reason.starts_with(&expected), "{reason}");
 }
 

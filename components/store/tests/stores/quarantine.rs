@@ -136,14 +136,16 @@ fn a_store_gives_up_keys_only_if_others_have_them_and_then_starts_in_quarantine(
     };
     let (mut cluster, lost) = (three_voters(ClusterVersion::LATEST), (engine_key("a"), engine_key("b")));
     let own_rows = (Vec::new(), engine_key("b"));
-    assert!(give_up(&mut cluster, THIRD, own_rows).is_err_and(|text| text.contains("describes its peers")));
+    assert!(
+        give_up(&mut cluster, THIRD, own_rows).is_err_and(|text| text.contains("describes its replicas"))
+    );
     assert!(!is_quarantined(&cluster, THIRD));
     assert_eq!(give_up(&mut cluster, THIRD, lost.clone()), Ok(()));
     assert!(is_quarantined(&cluster, THIRD));
 
     let mut alone = Cluster::with_stores(1);
     alone.store(FIRST).raise_version(ClusterVersion::LATEST);
-    assert_eq!(give_up(&mut alone, FIRST, lost), Err("region 2 has no other copy".to_owned()));
+    assert_eq!(give_up(&mut alone, FIRST, lost), Err("region 2 has no other replica".to_owned()));
 }
 
 #[test]

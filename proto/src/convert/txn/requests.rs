@@ -100,7 +100,7 @@ requests! {
         TxnQuery::Get { at: read_at(request.context, request.version, request.need_commit_ts)?, keys: request.keys }
     };
     ScanRequest => Query: |request| {
-        require(request.sample_step <= 1, "ScanRequest", "sampling is not offered")?;
+        require(request.sample_step <= 1, "ScanRequest", "sampling is not supported")?;
         TxnQuery::Scan(TxnScan {
             at: read_at(request.context, request.version, false)?,
             ranges: vec![ascending(request.start_key, request.end_key, request.reverse)],
@@ -210,7 +210,7 @@ fn read_at(context: Option<wire::Context>, version: u64, wants_commit_ts: bool) 
     require(
         level != wire::IsolationLevel::RcCheckTs,
         "Context",
-        "the isolation level RCCheckTS is not offered",
+        "the isolation level RCCheckTS is not supported",
     )?;
     let timestamps = |numbers: Vec<u64>| numbers.into_iter().map(Timestamp).collect();
     Ok(ReadAt {

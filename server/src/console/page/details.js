@@ -6,7 +6,7 @@ const STAGES = ["queue", "log", "replication", "apply"];
 function drawStore(it) {
   return facts([
     ["state", stateOf(it), toneOf(it)],
-    ["cannot be emptied", it.obstacle, "degraded"],
+    ["cannot be drained", it.obstacle, "degraded"],
     ["address", it.address],
     ["labels", it.labels.join(", ")],
     ["regions", `${count(it.regions)}, of which it leads ${count(it.leads)}; ${estimate(it.used_bytes)}`],
@@ -25,7 +25,7 @@ function drawStore(it) {
 /** @param {Region} it */
 function drawRegion(it) {
   const copies = it.copies.map((copy) => {
-    const troubles = [copy.is_behind ? ", behind" : "", copy.is_damaged ? ", damaged" : ""].join("");
+    const troubles = [copy.is_behind ? ", behind" : "", copy.is_damaged ? ", corrupt" : ""].join("");
     const tone = troubles ? "degraded" : "";
     return row(copy.is_live ? tone : "unavailable", [
       linkTo("store", copy.store), copy.store === it.leader ? "leader" : copy.role, copy.state + troubles, count(copy.lag_entries),
@@ -37,10 +37,10 @@ function drawRegion(it) {
       ["problem", it.explanation, "unavailable"],
       ["keys", keys(it)],
       ["size", `${estimate(it.size_bytes)}, ~${counted(it.key_count, "key")}`],
-      ["copies that count", `${it.copies_counted} of ${it.copies_wanted}`],
-      ["copies were equal", it.verified ? dated(it.verified) : "not compared yet"],
+      ["healthy replicas", `${it.copies_counted} of ${it.copies_wanted}`],
+      ["last verified", it.verified ? dated(it.verified) : "never"],
     ]),
-    table("", ["copy on", "role", "state", "entries behind"], copies, "It has no copy."),
+    table("", ["replica on", "role", "state", "entries behind"], copies, "It has no replica."),
     it.pins.length ? drawPins(it.pins) : [],
   ];
 }
@@ -53,7 +53,7 @@ function drawOperation(it) {
     ["state", it.state === "running" ? `running, ${percent(it.done_percent)} done` : it.state],
     [it.state === "running" ? "waits for" : "ended", it.state === "done" ? null : it.reason],
     ["why", it.why],
-    ["begun by", `${it.by}, ${count(it.age_seconds)} s ago`],
+    ["started by", `${it.by}, ${count(it.age_seconds)} s ago`],
     ["subject", it.region === null ? it.store && linkTo("store", it.store) : linkTo("region", it.region)],
   ]);
 }
@@ -69,7 +69,7 @@ function drawBackups(status) {
   const { last_backup, restore } = status;
   return facts([
     ["overdue", problemOf(status, "backup-overdue"), "degraded"],
-    ["last backup", last_backup ? `${last_backup.id}, of ${dated(last_backup.taken_at)}` : "No backup is known."],
+    ["last backup", last_backup ? `${last_backup.id}, taken at ${dated(last_backup.taken_at)}` : "No backup is known."],
     ["open restore", restore && `backup ${restore.backup}, ${keys({ start_key: restore.from, end_key: restore.to })}`, "degraded"],
   ]);
 }
@@ -79,14 +79,14 @@ function drawScrub(status) {
   return facts([
     ["overdue", problemOf(status, "scrub-overdue"), "degraded"],
     ["verified within scrub_every", `${count(status.regions.verified)} of ${counted(status.regions.count, "region")}`],
-    ["with a damaged copy", counted(status.regions.damaged, "region"), status.regions.damaged ? "unavailable" : ""],
+    ["with a corrupt replica", counted(status.regions.damaged, "region"), status.regions.damaged ? "unavailable" : ""],
   ]);
 }
 
 /** @param {Upgrade} upgrade */
 function drawUpgrade({ head, next, stores }) {
   const rows = stores.map((it) => row(it.is_silent ? "unavailable" : "", [
-    linkTo("store", it.id), it.is_silent ? "silent" : "up", it.version, it.commit ?? "–", it.cluster_version_max, count(it.regions_behind),
+    linkTo("store", it.id), it.is_silent ? "unresponsive" : "up", it.version, it.commit ?? "–", it.cluster_version_max, count(it.regions_behind),
   ]));
   const heads = ["store", "state", "binary", "commit", "supports up to", "regions behind"];
   return [html("p", "", head, " ", next ?? ""), table("", heads, rows, "No store is known.")];

@@ -5,9 +5,9 @@ function count(number) {
   return number?.toLocaleString("en", { maximumFractionDigits: number < 10 ? 1 : 0 }) ?? "–";
 }
 
-/** @param {number} number @param {string} one @param {string} [many] */
-function counted(number, one, many = `${one}s`) {
-  return `${count(number)} ${number === 1 ? one : many}`;
+/** @param {number} number @param {string} one */
+function counted(number, one) {
+  return `${count(number)} ${number === 1 ? one : `${one}s`}`;
 }
 
 /** @param {number | null} bytes */

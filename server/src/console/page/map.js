@@ -2,10 +2,10 @@
 
 /** The states of a cell in words. @type {Record<string, string>} */
 const STATES = {
-  sound: "sound",
+  sound: "healthy",
   copying: "being copied",
-  "few-copies": "region lacks a copy",
-  faulty: "behind, damaged or on an unfit store",
+  "few-copies": "under-replicated",
+  faulty: "behind, corrupt or on an unfit store",
   unavailable: "region unavailable",
   down: "store down",
   unknown: "not known yet",
@@ -62,16 +62,16 @@ function drawMap({ columns, stores, head }) {
   /** @type {Grid["describe"]} */
   const describe = (x, y) => {
     const cell = stores[y]?.cells[x];
-    if (!cell) return `store ${stores[y]?.id}: no copy`;
+    if (!cell) return `store ${stores[y]?.id}: no replica`;
     const figures = `leads ${count(cell.leads)}, ${estimate(cell.size_bytes)}, ${count(cell.requests_per_second)} requests/s`;
-    return `store ${stores[y]?.id}: ${STATES[cell.state]}; ${counted(cell.copies, "copy", "copies")}, ${figures}`;
+    return `store ${stores[y]?.id}: ${STATES[cell.state]}; ${counted(cell.copies, "replica")}, ${figures}`;
   };
   const isZoomed = ["from", "to"].some((name) => address().query.has(name));
   /** @type {[string, string][]} */
   const states = (measure ? ALARMS : Object.keys(STATES)).map((state) => [`is-${state}`, STATES[state] ?? state]);
   return [
     html("p", "", head, isZoomed ? [" · ", link(addressWith({ from: "", to: "" }), "Show all keys")] : []),
-    drawGrid({ id: "map", label: "Copies by keys and stores", columns, rows, rowHeight, hasGaps: true, describe }),
+    drawGrid({ id: "map", label: "Replicas by keys and stores", columns, rows, rowHeight, hasGaps: true, describe }),
     legend(measure ? [["level-0", `no ${chosen("colour")}`], ...levels("level", top, measure[1]), ...states] : [["is-leading", "leads"], ...states]),
   ];
 }

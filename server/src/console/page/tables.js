@@ -26,7 +26,7 @@ function drawTotals({ stores, regions }) {
   const totals = [
     [`${sum((it) => Number(it.state !== "down"))} of ${stores.length}`, "stores up"],
     [count(regions.count), regions.count === 1 ? "region" : "regions"],
-    [estimate(stores.some((it) => it.used_bytes === null) ? null : sum((it) => it.used_bytes)), "in all copies"],
+    [estimate(stores.some((it) => it.used_bytes === null) ? null : sum((it) => it.used_bytes)), "in all replicas"],
     [count(sum((it) => it.writes_per_second)), "writes/s"],
     [count(sum((it) => it.reads_per_second)), "reads/s"],
     [millis(highest(stores.map((it) => it.write_p99_seconds ?? 0))), "write p99"],
@@ -69,10 +69,10 @@ function drawOperations(operations, otherwise) {
 /** @param {Pin[]} pins */
 function drawPins(pins) {
   const rows = pins.slice(0, PINS_MAX).map((it) => row("", [
-    linkTo("region", it.region), `"${it.start_key}"`, it.kind, it.stores.join(", "),
-    it.until ? new Date(it.until).toLocaleString() : "released", it.by,
+    linkTo("region", it.region), `"${it.start_key}"`, it.kind === "copies" ? "replicas" : it.kind, it.stores.join(", "),
+    it.until ? new Date(it.until).toLocaleString() : "forever", it.by,
   ]));
-  return table("prose", ["region", "from", "pin", "stores", "until", "by"], rows, "Placement may change every region.");
+  return table("prose", ["region", "from", "pin", "stores", "until", "by"], rows, "No region is pinned.");
 }
 
 /** @param {Views["events"]} answer */

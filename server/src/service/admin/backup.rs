@@ -44,7 +44,7 @@ impl Backup {
         let has_owners = running.store.cluster_version().has(Feature::RestoreOwners);
         has_owners
             .then_some(running)
-            .ok_or_else(|| Status::unavailable("this store has not heard of cluster version 3"))
+            .ok_or_else(|| Status::unavailable("this store does not yet know of cluster version 3"))
     }
 
     async fn audited_step(&self, step: CutStep, request: Request<CutRequest>) -> Reported {
@@ -103,7 +103,7 @@ impl backup_server::Backup for Backup {
         // A fence in the future would keep out every restore until then.
         if least_owner > running.call(AllocateTimestamps { count: 1 }).await.map_err(status_of)?.version() {
             return Err(Status::invalid_argument(format!(
-                "owner {least_owner} is no timestamp of this cluster"
+                "owner {least_owner} is not a timestamp of this cluster"
             )));
         }
         let range = range.ok_or_else(|| Status::invalid_argument("the request has no range"))?.into();

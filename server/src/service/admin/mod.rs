@@ -616,7 +616,7 @@ impl admin_server::Admin for Admin {
         let (request, caller) = audited(request, |call| {
             call.store.iter().map(|row| format!("the store at {}", row.address)).collect()
         });
-        let row = request.store.ok_or_else(|| Status::invalid_argument("no store is named"))?;
+        let row = request.store.ok_or_else(|| Status::invalid_argument("no store address is given"))?;
         let record =
             StoreRecord::try_from(row).map_err(|error| Status::invalid_argument(error.to_string()))?;
 

@@ -88,7 +88,10 @@ impl Recovery {
             Step::Found(regions) => {
                 let first_id =
                     running.call(AllocateIds { count: regions.id_count() }).await.map_err(unavailable)?;
-                ("empty regions begin over the lost keys".to_owned(), vec![regions.into_order(first_id)])
+                (
+                    "creating empty regions for the lost key ranges".to_owned(),
+                    vec![regions.into_order(first_id)],
+                )
             }
             Step::Retire(stores) => {
                 for store_id in stores {

@@ -260,7 +260,7 @@ impl BatchStream {
         let refusal = if size_bytes > REQUEST_BYTES_MAX as u64 {
             Refusal::text(format!("the request has {size_bytes} bytes, and {REQUEST_BYTES_MAX} are allowed"))
         } else {
-            let reason = "the store has no room for all requests of the message";
+            let reason = "the store has no memory for all requests of the message";
             Refusal::of(store::Error::Busy { reason, retry_after: NO_ROOM_RETRY_AFTER }, head.region_id)
         };
         R::refused(self.gate.refusal(refusal))

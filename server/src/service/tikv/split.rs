@@ -72,7 +72,7 @@ fn refusal_of(running: &Running, error: Error, region_id: RegionId) -> Refusal {
         }
         Error::RegionNotFound(id) => Refusal::of(StoreError::RegionNotFound(id), region_id),
         Error::Busy { .. } => {
-            let reason = "too many splits run";
+            let reason = "too many splits are running";
             Refusal::of(StoreError::Busy { reason, retry_after: Duration::from_millis(50) }, region_id)
         }
         Error::NotLeader { .. }

@@ -203,7 +203,8 @@ impl<M, W> CallQueue<M, W> {
                 self.overdue.extend(
                     call.terms.id.filter(|_| is_over && !call.terms.is_small()).map(|id| (id, *number)),
                 );
-                let silence = || Err(CallError::Unanswered(format!("store {} is silent", self.store_id)));
+                let silence =
+                    || Err(CallError::Unanswered(format!("store {} is unresponsive", self.store_id)));
                 let result = take_late(&mut self.late, &call.terms).or_else(|| is_over.then(silence));
                 self.ended.extend(result.and_then(|result| Some((call.waiter.take()?, result))));
             }

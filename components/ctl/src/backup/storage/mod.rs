@@ -55,7 +55,7 @@ impl Place {
             None => self.directory(if_missing)?,
             Some((scheme, rest)) if scheme.eq_ignore_ascii_case("s3") => self.s3.bucket(rest)?,
             Some((scheme, _)) => {
-                return Err(Failure::new(Code::Usage, format!("a repository cannot lie at {scheme}://"))
+                return Err(Failure::new(Code::Usage, format!("a repository cannot use the scheme {scheme}://"))
                     .hint("name a directory, or s3://BUCKET/PREFIX; the address of an S3 server goes into --s3-endpoint"));
             }
         };
@@ -103,7 +103,7 @@ impl Place {
         match if_missing {
             _ if path.is_dir() => {}
             _ if path.exists() => {
-                return Err(Failure::new(Code::Usage, format!("{} is no directory", self.location)));
+                return Err(Failure::new(Code::Usage, format!("{} is not a directory", self.location)));
             }
             IfMissing::Fail => {
                 return Err(Failure::new(Code::NotFound, format!("there is no directory {}", self.location)));
@@ -128,7 +128,7 @@ impl Storage {
         Error::port(
             failure
                 .without(&self.secrets)
-                .hint("mend the cause, and repeat the command: it goes on where it has stopped"),
+                .hint("fix the cause, and repeat the command: it resumes where it stopped"),
         )
     }
 

@@ -39,10 +39,10 @@ pub(super) struct Flags {
     /// The certificates to trust, in PEM. Default: `AWS_CA_BUNDLE`, or else those of the system.
     #[arg(long, value_name = "FILE", help_heading = "S3")]
     s3_ca_file: Option<PathBuf>,
-    /// The time for which a request is repeated while the server fails, up to 14min.
+    /// The time limit for retrying a failed request, up to 14min.
     #[arg(long, value_name = "DURATION", default_value = "10min", value_parser = parse_retry_time, help_heading = "S3")]
     s3_retry_for: Duration,
-    /// Get the keys from the cloud's metadata service, by the role of this machine or pod.
+    /// Get credentials from the cloud's metadata service, using the role of this machine or pod.
     #[arg(long, help_heading = "S3")]
     instance_role: bool,
 }
@@ -90,7 +90,9 @@ impl Flags {
             let parsed =
                 reqwest::Url::parse(&url).ok().filter(|url| ["http", "https"].contains(&url.scheme()));
             let parsed = parsed.ok_or_else(|| {
-                usage("--s3-endpoint, or its variable, is no address that begins with https:// or http://")
+                usage(
+                    "--s3-endpoint, or its variable, is not an address that begins with https:// or http://",
+                )
             })?;
             let is_plain = parsed.scheme() == "http";
             builder = builder
@@ -129,12 +131,12 @@ impl Flags {
             variable(name).is_some_and(|text| !text.bytes().all(|byte| byte.is_ascii_graphic()))
         };
         if let Some(name) = SECRET_VARIABLES.into_iter().find(is_malformed) {
-            return Err(usage(&format!("{name} has a character that no key of S3 has")));
+            return Err(usage(&format!("{name} has a character that is not valid in S3 credentials")));
         }
         if !self.instance_role && SECRET_VARIABLES[..2].iter().any(|name| variable(name).is_none()) {
-            return Err(usage("there are no keys for S3").hint(
-                "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or say --instance-role in a cloud. Profiles are not read: \
-                 `aws configure export-credentials --format env` prints their keys",
+            return Err(usage("there are no credentials for S3").hint(
+                "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or pass --instance-role in a cloud. Profiles are not \
+                 read: `aws configure export-credentials --format env` prints their keys",
             ));
         }
         // The library's other variables, which may be set for other programs, change the form of requests.

@@ -46,7 +46,7 @@ pub(super) fn find_place(name: &str) -> Option<usize> {
 }
 
 pub(super) fn place_of(name: &str) -> Result<usize, String> {
-    find_place(name).ok_or_else(|| format!("{} is none of {}", quoted(name), NAMES.join(", ")))
+    find_place(name).ok_or_else(|| format!("{} is not one of {}", quoted(name), NAMES.join(", ")))
 }
 
 /// Returns the text of an optional field, unless it stands for none.
@@ -58,7 +58,7 @@ pub(super) fn filled(text: Option<&str>) -> Option<&str> {
 pub(super) fn decode(text: String, encoding: Option<&str>) -> Result<Bytes, String> {
     // Databases break long Base64 into lines.
     let digits = || text.split_whitespace().collect::<String>();
-    let no_base64 = |error| format!("is no Base64: {error}");
+    let no_base64 = |error| format!("is not valid Base64: {error}");
     let bytes = match encoding.map(plain).as_deref() {
         None | Some("text" | "utf8" | "ascii" | "plain" | "plaintext" | "string") => Ok(text.into_bytes()),
         Some("escaped") => KeyFormat::Text
@@ -69,7 +69,7 @@ pub(super) fn decode(text: String, encoding: Option<&str>) -> Result<Bytes, Stri
             let bare = ["0x", "0X", r"\x"].into_iter().find_map(|start| digits.strip_prefix(start));
             KeyFormat::Hex
                 .parse(bare.unwrap_or(&digits))
-                .map_err(|_| "is no even number of hexadecimal digits".to_owned())
+                .map_err(|_| "is not an even number of hexadecimal digits".to_owned())
         }
         Some("base64" | "b64") => STANDARD.decode(digits()).map_err(no_base64),
         Some("base64url") => URL_SAFE_NO_PAD.decode(digits().trim_end_matches('=')).map_err(no_base64),

@@ -85,7 +85,10 @@ impl JsonReader {
             } else if let Some(text) = lines.read()? {
                 (self.text, self.at) = (text, 0);
             } else if self.is_in_list {
-                return Err(Flaw { line, cause: "the list does not end, so the file is cut".to_owned() });
+                return Err(Flaw {
+                    line,
+                    cause: "the list does not end, so the file is truncated".to_owned(),
+                });
             } else {
                 return Ok(None);
             }
@@ -109,7 +112,7 @@ impl JsonReader {
             let Some(more) = (if may_go_on { lines.read()? } else { None }) else {
                 let text = error.to_string();
                 let cause = text.rsplit_once(" at line ").map_or(&text[..], |(cause, _)| cause);
-                return Err(Flaw { line, cause: format!("it is no whole JSON object: {cause:.100}") });
+                return Err(Flaw { line, cause: format!("it is not a complete JSON object: {cause:.100}") });
             };
             self.text += &more;
         }
@@ -121,7 +124,7 @@ fn fields(Members(members): Members) -> Result<Fields, String> {
     for (name, value) in members {
         let place = place_of(&name).map_err(|cause| format!("the field {cause}"))?;
         if std::mem::replace(&mut is_seen[place], true) {
-            return Err(format!("{} is there twice", NAMES[place]));
+            return Err(format!("{} appears twice", NAMES[place]));
         }
         fields[place] = match value {
             Value::Null => None,
@@ -135,7 +138,7 @@ fn fields(Members(members): Members) -> Result<Fields, String> {
             ),
             // A number or an object has many spellings, and the stored bytes would be a guess.
             Value::Number(_) | Value::Bool(_) | Value::Array(_) | Value::Object(_) => {
-                return Err(format!("{} is no string: put it in quotes", NAMES[place]));
+                return Err(format!("{} is not a string: put it in quotes", NAMES[place]));
             }
         };
     }

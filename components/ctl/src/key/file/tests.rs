@@ -133,9 +133,9 @@ fn a_flaw_is_named_with_its_line() {
         (b"key,value,expires_at\na,v,01/02/2030\n", 2, "with its zone"),
         (b"key,value,expires_at,ttl\na,v,2030-01-02T00:00:00Z,5\n", 2, "keep one"),
         (b"key,value,ttl\na,v,-5\n", 2, "ttl is \"-5\""),
-        (b"{\"key\":\"a\",\"value\":\"v\"}\n\n{\"key\":\"a\",", 3, "no whole JSON object"),
-        (b"{\"key\":\"a\",\"value\":1.0}", 1, "value is no string"),
-        (b"{\"key\":\"a\",\"value\":\"!\",\"encoding\":\"base64\"}", 1, "is no Base64"),
+        (b"{\"key\":\"a\",\"value\":\"v\"}\n\n{\"key\":\"a\",", 3, "not a complete JSON object"),
+        (b"{\"key\":\"a\",\"value\":1.0}", 1, "value is not a string"),
+        (b"{\"key\":\"a\",\"value\":\"!\",\"encoding\":\"base64\"}", 1, "is not valid Base64"),
     ];
     for (file, line, cause) in cases {
         let flaw = read(file).expect_err(cause);
@@ -266,12 +266,12 @@ fn a_line_in_doubt_is_refused() {
         ("key,value\n---,-----\n", 2, "rule"),
         (" key | value\n-----+------\n a   | 1\n", 3, "padding"),
         ("key,value\n#a,1\n", 2, "comment"),
-        ("key,value,ttl\na,1,5\nb,12", 3, "may be cut"),
+        ("key,value,ttl\na,1,5\nb,12", 3, "may be truncated"),
         ("key,value,ttl\nprice,1,50,\n", 2, "4 cells"),
         ("key,value\na,1\nb,2,\n", 3, "3 cells"),
         ("ue\":\"1\"}\n{\"key\":\"b\",\"value\":\"2\"}\n", 1, "looks like data"),
-        ("{\"key\":\"a\",\"value\":\"1\",\"key\":\"b\"}", 1, "key is there twice"),
-        ("[\n{\"key\":\"a\",\"value\":\"1\"},\n", 2, "is cut"),
+        ("{\"key\":\"a\",\"value\":\"1\",\"key\":\"b\"}", 1, "key appears twice"),
+        ("[\n{\"key\":\"a\",\"value\":\"1\"},\n", 2, "is truncated"),
         ("key,value\na,1\nb\0,\x002\0\n", 3, "control character"),
         ("a;1\n\nkey,value\nz,3\n", 1, "looks like data"),
         ("key|value\nfile|a=1\n# its second line\n", 3, "comment"),

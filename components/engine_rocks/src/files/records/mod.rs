@@ -84,7 +84,7 @@ impl Scan {
     fn take_block(&mut self, block: &[u8], on_write: &mut impl FnMut(&[u8])) -> Result<(), Flaw> {
         match self.unfinished {
             Some(offset) if block.iter().any(|byte| *byte != 0) => {
-                return Err(Flaw::Damaged("a record that is not whole is followed by others", offset));
+                return Err(Flaw::Damaged("an incomplete record is followed by others", offset));
             }
             Some(_) => {}
             None => self.take_records(block, on_write)?,
@@ -154,7 +154,7 @@ fn check_unfinished(block: &[u8], at: usize) -> Result<(), &'static str> {
     }
     let is_write = |record: &Record<'_>| matches!(record.kind, WHOLE..=LAST) && record.is_intact();
     if (1..=last).any(|at| Record::of(&rest[at..]).is_some_and(|record| is_write(&record))) {
-        return Err("a record that is not whole is followed by others");
+        return Err("an incomplete record is followed by others");
     }
     Ok(())
 }

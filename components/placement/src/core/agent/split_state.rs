@@ -99,13 +99,13 @@ impl LedSplit {
 /// Refuses requests that are invalid for every region.
 pub(super) fn check_request(request: &SplitRequest, key_mode: KeyMode) -> Result<()> {
     if request.region_id == RegionId::PLACEMENT {
-        return Err(Error::Invalid("the placement group has no keys to divide".to_owned()));
+        return Err(Error::Invalid("the placement group has no keys to split".to_owned()));
     }
     match &request.at {
         SplitAt::Keys(keys) => check_keys(keys, key_mode),
         SplitAt::Parts(count) if (2..=SPLIT_PARTS_MAX).contains(count) => Ok(()),
         SplitAt::Parts(count) => {
-            Err(Error::Invalid(format!("a region is divided into 2 to {SPLIT_PARTS_MAX} parts, not {count}")))
+            Err(Error::Invalid(format!("a region is split into 2 to {SPLIT_PARTS_MAX} parts, not {count}")))
         }
     }
 }

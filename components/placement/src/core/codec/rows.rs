@@ -52,12 +52,12 @@ impl Row {
 
     /// Reads a row. The error says what is wrong with it.
     pub(crate) fn decode(key: &Bytes, value: &Bytes) -> std::result::Result<Row, String> {
-        let number = || decode_number(value).ok_or("its value is no number");
+        let number = || decode_number(value).ok_or("its value is not a number");
         Ok(match RowKey::decode(key).ok_or("this version knows no such row")? {
             RowKey::Address(address) => Row::Address(address, Some(StoreId(number()?))),
             RowKey::NextId => Row::NextId(number()?),
             RowKey::Learners(id) => {
-                Row::Learners(id, decode_stores(value).ok_or("its value is no list of stores")?)
+                Row::Learners(id, decode_stores(value).ok_or("its value is not a list of stores")?)
             }
             RowKey::Settings => Row::Settings(decode(value, |row: wire::SettingsRow| row.try_into())?),
             RowKey::Operation(id) => {

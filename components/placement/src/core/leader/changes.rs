@@ -63,7 +63,7 @@ impl Serving {
         let ChangeRequest { region_id, change, epoch, change_id, .. } = request;
         let region = self.find_region(*region_id).ok_or(Error::RegionNotFound(*region_id))?;
         if *change_id >= self.ids.next_row {
-            return Err(Error::Invalid(format!("{change_id} was never given out as an id: ask for one")));
+            return Err(Error::Invalid(format!("{change_id} was never allocated as an id: ask for one")));
         }
         if epoch.is_some_and(|epoch| epoch != region.epoch) {
             return Err(Error::EpochNotMatch { region_id: *region_id, current: region.epoch });
@@ -82,7 +82,7 @@ impl Serving {
     /// Returns the region that carries out a change, and its goal, if the stores that the change names can take part. Only a
     /// merge may fall to another region.
     fn goal_of<'a>(&'a self, region: &'a Region, change: &RegionChange) -> Result<(&'a Region, Goal)> {
-        let no_peer = |id| Error::Invalid(format!("region {} has no peer on store {id}", region.id));
+        let no_peer = |id| Error::Invalid(format!("region {} has no replica on store {id}", region.id));
         let find = |id: StoreId| region.find_peer_on(id).ok_or_else(|| no_peer(id));
         let has_peer = |PeerIdentity { id, store_id, .. }| {
             Error::Invalid(format!("region {} has peer {id} on store {store_id} already", region.id))
@@ -108,18 +108,18 @@ impl Serving {
                 return Ok((region, Goal::on_stores(region, &voters, &learners)));
             }
             RegionChange::PromoteLearner(id) if find(*id)?.role != PeerRole::Learner => {
-                return Err(Error::Invalid(format!("the peer on store {id} is no learner")));
+                return Err(Error::Invalid(format!("the replica on store {id} is not a learner")));
             }
             RegionChange::PromoteLearner(id) => voters.push(*id),
             RegionChange::Merge(other_id) => return self.merge_goal(region, *other_id),
             RegionChange::TransferLeader(id) if find(*id)?.role != PeerRole::Voter => {
-                return Err(Error::Invalid(format!("the peer on store {id} does not vote")));
+                return Err(Error::Invalid(format!("the replica on store {id} does not vote")));
             }
             RegionChange::TransferLeader(id) => {
                 self.check_live(*id)?;
                 if self.soft.is_suspected(*id) {
                     // The agent repeats the request, so a store that has just returned gets the region.
-                    let reason = format!("store {id} is suspected to be down: it gets no leadership");
+                    let reason = format!("store {id} is suspected to be down: it cannot become leader");
                     return Err(Error::Unavailable { reason });
                 }
                 return Ok((region, Goal::Leader(*id)));
@@ -143,7 +143,7 @@ impl Serving {
             return Ok(());
         }
         Err(Error::Invalid(format!(
-            "region {} should have {wanted} copies, not {count}: name {wanted} stores. To empty a store, drain it",
+            "region {} should have {wanted} replicas, not {count}: name {wanted} stores. To empty a store, drain it",
             region.id
         )))
     }
@@ -154,8 +154,9 @@ impl Serving {
         let is_too_many = provisional().count() > provisional_voters_max(ids.len());
         match provisional().find(|id| !voters_of(region).contains(id)) {
             Some(id) if is_too_many => Err(Error::Invalid(format!(
-                "store {id} has the address of a silent store and may vanish when that one's disk is back: such stores \
-                 get no majority of a region. Start the silent store, or retire it with `sheaf store forget`"
+                "store {id} has the address of an unresponsive store and may vanish when that one's disk is back: such \
+                 stores get no majority of a region. Start the unresponsive store, or retire it with `sheaf store \
+                 forget`"
             ))),
             Some(_) | None => Ok(()),
         }
@@ -173,10 +174,10 @@ impl Serving {
                 continue;
             }
             if self.registry.member(*id)?.state == StoreState::Draining {
-                return Err(Error::Invalid(format!("store {id} is being drained: it gets no peers")));
+                return Err(Error::Invalid(format!("store {id} is being drained: it accepts no replicas")));
             }
             if self.is_full(*id) {
-                return Err(Error::Invalid(format!("store {id} is full: it gets no peers")));
+                return Err(Error::Invalid(format!("store {id} is full: it accepts no replicas")));
             }
         }
         Ok(())

@@ -39,7 +39,7 @@ impl Serving {
             return Ok((target, Goal::absorbing(source)));
         } else if !self.settings.cluster_version.has(Feature::Balancing) {
             return refuse(
-                "have their copies on different stores: bring them together with `sheaf region move`",
+                "have their replicas on different stores: bring them together with `sheaf region move`",
             );
         }
         let [voters, learners] = [PeerRole::Voter, PeerRole::Learner].map(|role| {
@@ -88,7 +88,7 @@ impl Serving {
         let epoch_of = |id| self.directory.find_by_id(id).map(|region| region.epoch);
         let Some(epoch) = epoch_of(source_id) else { return Some((OperationState::Done, String::new())) };
         let reason = if epoch != source_epoch || epoch_of(operation.region_id) != Some(operation.epoch) {
-            "one of the regions has changed, or one of their peers did not answer"
+            "one of the regions has changed, or one of their replicas did not answer"
         } else if self.now.wall >= operation.deadline {
             "it has timed out; the regions may still finish a merge that they have begun"
         } else {

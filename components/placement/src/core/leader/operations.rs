@@ -117,7 +117,7 @@ impl Serving {
         let Goal::Leader(id) = operation.goal else { return None };
         let is_outdated = !operation.why.is_empty() && self.soft.load(id).is_unfit;
         is_outdated
-            .then(|| (OperationState::Cancelled, format!("store {id} reports that it should lead nothing")))
+            .then(|| (OperationState::Cancelled, format!("store {id} reports that it is unfit to lead")))
     }
 
     /// Ends an operation. If it has changed the region's peers, it has also decided which learners are wanted.
@@ -327,7 +327,7 @@ fn how_ended(
     let is_handing_over = matches!(&operation.goal, Goal::PeersAndLeader(peers, _) if *peers == region.peers);
     let stalled_after = if is_handing_over { TRANSFER_DEADLINE } else { OPERATION_STALLED_AFTER };
     let reason = if operation.is_overtaken(region) {
-        "another request has changed the region's peers".to_owned()
+        "another request has changed the region's replicas".to_owned()
     } else if let Some(id) = operation.find_silent_store(region, |id| soft.may_be_live(now, id)) {
         format!("store {id} has not reported for a while, or has no voter any more")
     } else if now.wall >= operation.deadline {

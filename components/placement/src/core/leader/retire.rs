@@ -44,7 +44,7 @@ impl StuckStores {
             self.0.retain(|id, known| {
                 let is_stuck = plan.stuck.contains_key(id);
                 if known.is_logged && !is_stuck {
-                    tracing::info!(store = %id, "the store's peers can move away again");
+                    tracing::info!(store = %id, "the store's replicas can move away again");
                 }
                 is_stuck
             });
@@ -55,7 +55,7 @@ impl StuckStores {
             known.stuck = *stuck;
             if !known.is_logged && now.monotonic.since(known.since) >= STUCK_LOGGED_AFTER {
                 known.is_logged = true;
-                tracing::warn!(store = %id, reason = %stuck, "peers stay on a store that should become empty");
+                tracing::warn!(store = %id, reason = %stuck, "replicas stay on a store that should become empty");
             }
         }
     }
@@ -77,7 +77,7 @@ impl Serving {
         let regions = || self.all_regions();
         if self.soft.may_be_live(self.now, id) && regions().any(|region| region.find_peer_on(id).is_some()) {
             return Err(Error::Invalid(format!(
-                "store {id} is alive and has peers: run `sheaf store drain {id}` first, and wait until it has none"
+                "store {id} is alive and has replicas: run `sheaf store drain {id}` first, and wait until it has none"
             )));
         }
         let needing: Vec<&Region> = regions().filter(|region| self.needs(region, id)).collect();
@@ -90,7 +90,7 @@ impl Serving {
         let stranded = regions.iter().filter(|region| !has_live_majority(region, is_live_without));
         let advice = match stranded.count() {
             0 => format!(
-                "their copies are not replaced yet. Start it again, or run `sheaf store drain {id}` and wait until it has no peers"
+                "their replicas are not replaced yet. Start it again, or run `sheaf store drain {id}` and wait until it has no replicas"
             ),
             count => format!(
                 "{count} of them have no majority without it. Start it again with its disk; if the disk is lost, run `sheaf recover plan`"

@@ -45,7 +45,7 @@ impl Serving {
 fn moved(old: &SafePoints, request: &MoveSafePoints, now: WallTime, last: Timestamp) -> Result<SafePoints> {
     if request.txn > last && request.txn.time() > now {
         return Err(Error::Invalid(format!(
-            "the safe point {} lies in the future: take it from a timestamp",
+            "the safe point {} is in the future: take it from a timestamp",
             request.txn
         )));
     }

@@ -17,7 +17,7 @@ use crate::core::{
 
 impl Serving {
     pub(super) fn check_settings(&self, request: &ChangeSettings) -> Result<(), Error> {
-        let refusal = "the peers of a silent store cannot be replaced";
+        let refusal = "the replicas of an unresponsive store cannot be replaced";
         check_time(request.replace_after, REPLACE_AFTER_MIN..=REPLACE_AFTER_MAX, refusal)?;
         check_time(
             request.session_life,
@@ -40,14 +40,14 @@ impl Serving {
             "old versions cannot be removed",
         )?;
         let scrub_every = request.scrub_every.filter(|time| !time.is_zero());
-        check_time(scrub_every, SCRUB_EVERY_MIN..=SCRUB_EVERY_MAX, "copies cannot be compared again")?;
+        check_time(scrub_every, SCRUB_EVERY_MIN..=SCRUB_EVERY_MAX, "replicas cannot be compared again")?;
         if let Some(count) = request.voter_count.filter(|count| !VOTER_COUNTS.contains(count)) {
             let why = if count.is_multiple_of(2) && count > 0 {
                 ": an even number survives no more failures than one less"
             } else {
                 ""
             };
-            return Err(Error::Invalid(format!("a region has 1, 3, 5 or 7 copies, not {count}{why}")));
+            return Err(Error::Invalid(format!("a region has 1, 3, 5 or 7 replicas, not {count}{why}")));
         }
         let zones = request.leader_zones.as_deref().unwrap_or_default();
         for (at, zone) in zones.iter().enumerate() {
@@ -181,7 +181,7 @@ fn check_records(old: &ClusterSettings, settings: &ClusterSettings) -> Result<()
 /// certificate: it goes by the name that the asking store reports, and that store checks serial numbers.
 fn check_author(old: &ClusterSettings, author: &str, name: &str, rights: &Rights) -> Result<(), Error> {
     if author.is_empty() || old.grants.get(author).is_some_and(|own| own.role.is_none()) {
-        return Err(Error::Invalid(format!("{author:?} is no operator, and cannot change roles")));
+        return Err(Error::Invalid(format!("{author:?} is not an operator, and cannot change roles")));
     }
     if name == author && rights.role != Some(AccessRole::Operator) {
         return Err(Error::Invalid(

@@ -24,7 +24,7 @@ impl Serving {
             return Ok(());
         }
         if let Some(silent) = self.registry.members().find(|row| !self.soft.is_live(self.now, row.id)) {
-            let reason = format!("store {} is silent: start it, or forget it", silent.id);
+            let reason = format!("store {} is unresponsive: start it, or forget it", silent.id);
             return Err(Error::Busy { reason });
         }
         request.check_support(self.registry.members()).map_err(|reason| Error::Busy { reason })?;

@@ -59,7 +59,7 @@ pub enum Refusal {
     )]
     Alive(StoreId),
     #[error(
-        "store {0} may be alive: store {1} has heard it in the last ten seconds, or has just started; retry later"
+        "store {0} may be alive: store {1} had a message from it in the last ten seconds, or has just started; retry later"
     )]
     Heard(StoreId, StoreId),
     #[error("store {0} does not answer, and is not named as lost: start it, or make a plan that names it")]
@@ -71,10 +71,10 @@ pub enum Refusal {
     #[error("there is no store {0}")]
     Unknown(StoreId),
     #[error(
-        "every region still has a majority, so nothing needs a recovery: `sheaf store drain` replaces the copies of a dead store"
+        "every region still has a majority, so nothing needs a recovery: `sheaf store drain` replaces the replicas of a dead store"
     )]
     MajorityLeft,
-    #[error("no store that answers has a copy of the placement group: start one that had, with its disk")]
+    #[error("no store that answers has a replica of the placement group: start one that had, with its disk")]
     NoPlacement,
     #[error("the plan is for cluster {planned}, and these stores belong to cluster {found}")]
     OtherCluster { planned: ClusterId, found: ClusterId },
@@ -145,7 +145,7 @@ pub fn next_step(plan: &RecoveryPlan, surveys: &[StoreSurvey]) -> Result<Step, R
     }
     let Some((placement_leader, known)) = placement_of(surveys) else {
         let stage =
-            "placement does not answer yet; if that lasts, run this version of sheaf on every survivor";
+            "placement does not answer yet; if that persists, run this version of sheaf on every survivor";
         return Ok(Step::Order { stage: stage.to_owned(), orders: Vec::new() });
     };
     let unknown: Vec<_> = surveys.iter().filter(|survey| !known.stores.contains(&survey.store_id)).collect();
@@ -170,7 +170,7 @@ pub fn next_step(plan: &RecoveryPlan, surveys: &[StoreSurvey]) -> Result<Step, R
     // 6. Peers that have missed a merge end. Only lost stores may have had the tombstones that would tell them.
     let orders = discard_absorbed(plan, &remains, surveys);
     if !orders.is_empty() {
-        return Ok(Step::Order { stage: "outdated copies are left of merged regions".to_owned(), orders });
+        return Ok(Step::Order { stage: "outdated replicas are left of merged regions".to_owned(), orders });
     }
     // 7. Placement replaces the remaining peers of the lost stores.
     Ok(Step::Retire(plan.lost_stores.clone()))
@@ -324,7 +324,7 @@ fn fill_holes(
     if !remains.holes.iter().all(|hole| plan.lost_ranges.iter().any(|lost| lost.contains_range(hole))) {
         // The survey may have fallen into a split.
         return order(
-            "keys that the plan does not name have no region; if that lasts, make a new plan",
+            "keys that the plan does not name have no region; if that persists, make a new plan",
             Vec::new(),
         );
     }
@@ -337,7 +337,7 @@ fn fill_holes(
         let orders = outdated.flat_map(|remnant| {
             remnant.peers.keys().map(|id| (*id, RecoveryOrder::Discard(vec![remnant.region.id])))
         });
-        return order("outdated copies still claim some of the lost keys", orders.collect());
+        return order("outdated replicas still claim some of the lost keys", orders.collect());
     }
     // The directory takes only a higher version, and an earlier recovery may have raised that of a lost region.
     let version =

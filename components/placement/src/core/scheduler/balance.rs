@@ -24,7 +24,7 @@ pub(super) fn balance<'a>(view: &mut ClusterView<'a>, movable: &mut Movable<'a>,
         let [more, fewer] =
             [change.from, change.to].map(|id| (id, view.counted(id), view.store(id).disk.remark()));
         let why = format!(
-            "store {} has {} copies{}, and store {} has {}{}",
+            "store {} has {} replicas{}, and store {} has {}{}",
             more.0, more.1, more.2, fewer.0, fewer.1, fewer.2
         );
         movable.add_move(view, goals, change, why);

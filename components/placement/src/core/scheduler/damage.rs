@@ -31,12 +31,12 @@ pub(super) fn heal(region: &Region, troubled: [&[PeerId]; 2], view: &ClusterView
     };
     copies.check_change(goal.peers()).ok()?;
     let sound = match copies.count() {
-        1 => "one copy is".to_owned(),
-        count => format!("{count} copies are"),
+        1 => "one replica is".to_owned(),
+        count => format!("{count} replicas are"),
     };
     Some(Change::new(
         region,
         goal,
-        format!("its copy on store {} is damaged, and {sound} sound", leaving.store_id),
+        format!("its replica on store {} is corrupt, and {sound} healthy", leaving.store_id),
     ))
 }

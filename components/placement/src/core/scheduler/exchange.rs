@@ -35,7 +35,7 @@ pub(super) fn exchange<'a>(view: &mut ClusterView<'a>, movable: &mut Movable<'a>
         let why = format!("{more}, and {fewer}");
         movable.add_move(view, goals, large, why.clone());
         if let Some(small) = small {
-            movable.add_move(view, goals, small, format!("it changes places with a larger region: {why}"));
+            movable.add_move(view, goals, small, format!("it is swapped with a larger region: {why}"));
         }
         debug_assert!(Potential::of(view).has_fewer_bytes(before), "an exchange brings two stores closer");
     }

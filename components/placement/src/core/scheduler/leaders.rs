@@ -39,7 +39,7 @@ fn why(view: &ClusterView<'_>, path: &[Transfer]) -> String {
     let (from, to) = (path[0].from, path[path.len() - 1].to);
     let (source, target) = (view.store(from), view.store(to));
     match source.state {
-        StoreState::Up if source.is_unfit => format!("store {from} reports that it should lead nothing"),
+        StoreState::Up if source.is_unfit => format!("store {from} reports that it is unfit to lead"),
         StoreState::Up => {
             format!(
                 "store {from} leads {} regions, and store {to} leads {}",

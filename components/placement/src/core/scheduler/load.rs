@@ -181,7 +181,7 @@ fn divide(
                 "mostly to the key \"{}\"",
                 key[..key.len().min(HOT_KEY_BYTES_SHOWN)].escape_ascii()
             )),
-            Spread::Ascending => Some("to ever higher keys".to_owned()),
+            Spread::Ascending => Some("to ascending keys".to_owned()),
             Spread::Unknown | Spread::Middle(_) => None,
         };
         let rate = busy.of_leader();

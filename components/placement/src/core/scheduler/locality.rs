@@ -80,9 +80,12 @@ fn spread_region(
     let after = view.colocation(&voters);
     let why = match (0..3).find(|level| before.pair_counts[*level] != after.pair_counts[*level]) {
         Some(level) => {
-            format!("its copy on store {from} shares a {} with another one", ["zone", "rack", "host"][level])
+            format!(
+                "its replica on store {from} shares a {} with another one",
+                ["zone", "rack", "host"][level]
+            )
         }
-        None => "it has no copy in a zone that should lead".to_owned(),
+        None => "it has no replica in leader_zones".to_owned(),
     };
     view.count_peer_move(from, to, 0);
     Some(Change::new(region, Goal::on_stores(region, &voters, &view.staying_learners(region, &voters)), why))
@@ -122,7 +125,7 @@ pub(super) fn prefer_leaders(view: &mut ClusterView<'_>, goals: &mut Goals) {
         let from = summary.leader.filter(|id| !view.store(*id).location.is_preferred)?;
         let to = find_transferee(view, summary)?;
         view.count_transfer(from, to);
-        let why = format!("store {from} is in no zone that should lead");
+        let why = format!("store {from} is not in leader_zones");
         Some(Change::new(summary.region, Goal::Leader(to), why))
     });
 }

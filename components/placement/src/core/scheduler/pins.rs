@@ -64,11 +64,11 @@ impl<'a> ClusterView<'a> {
         let reason = if store.state != StoreState::Up {
             "is being drained"
         } else if !store.is_heard() {
-            "is silent"
+            "is unresponsive"
         } else if store.is_unfit {
-            "reports that it should lead nothing"
+            "reports that it is unfit to lead"
         } else if !store.location.is_preferred && self.stores.values().any(locality::is_transferee) {
-            "is in no zone that should lead"
+            "is not in leader_zones"
         } else {
             return None;
         };

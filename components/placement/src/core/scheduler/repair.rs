@@ -26,16 +26,16 @@ const PLACEMENT_VOTERS_MAX: usize = 5;
 pub(crate) enum Obstacle {
     #[error(transparent)]
     Objection(#[from] Objection),
-    #[error("its voter on store {0} is needed, and that store is silent")]
+    #[error("its voter on store {0} is needed, and that store is unresponsive")]
     Silent(StoreId),
     /// Every other store has a voter of the region already, drains or is silent.
-    #[error("no other store is left for its copy: add a store")]
+    #[error("no other store is left for its replica: add a store")]
     NoStore,
-    #[error("every store that is left is full: add a store, or make room")]
+    #[error("every store that is left is full: add a store, or free up space")]
     NoRoom,
     #[error(
-        "the stores that are left have taken the addresses of silent stores, and get no majority of a region: \
-         start the silent stores with their disks, or add a store"
+        "the stores that are left have taken the addresses of unresponsive stores, and get no majority of a region: \
+         start the unresponsive stores with their disks, or add a store"
     )]
     OnlyProvisional,
 }
@@ -165,13 +165,13 @@ fn goal_for(
     }
     let why = match leaving.iter().find(|id| !goal.contains(id)).map(|id| (id, view.store(*id).state)) {
         Some((id, StoreState::Up)) => {
-            format!("store {id} has been silent for longer than replace_after, or is replaced")
+            format!("store {id} has been unresponsive for longer than replace_after, or is replaced")
         }
         Some((id, StoreState::Draining)) => format!("store {id} is being drained"),
         Some((id, StoreState::Removed)) => format!("store {id} was removed"),
         None if goal.len() == voters.len() => "a change that ended early has left a learner".to_owned(),
-        None if voters.len() == 1 => format!("it has one copy, and should have {wanted}"),
-        None => format!("it has {} copies, and should have {wanted}", voters.len()),
+        None if voters.len() == 1 => format!("it has one replica, and should have {wanted}"),
+        None => format!("it has {} replicas, and should have {wanted}", voters.len()),
     };
     for id in voters.iter().filter(|id| !goal.contains(id) && !leaving.contains(id)) {
         view.stores
@@ -321,6 +321,6 @@ impl ClusterView<'_> {
 impl fmt::Display for Stuck {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Stuck { region_count, region_id, obstacle } = self;
-        write!(f, "{region_count} regions keep a peer there; region {region_id}: {obstacle}")
+        write!(f, "{region_count} regions keep a replica there; region {region_id}: {obstacle}")
     }
 }

@@ -28,7 +28,7 @@ impl Store {
         let Some(room) =
             self.inner.ledger.reserve(Account::Proposals, held.size_bytes() + PROPOSAL_OVERHEAD_BYTES)
         else {
-            return held.refuse(Error::busy("too many bytes are under way on this store"));
+            return held.refuse(Error::busy("too many bytes are in flight on this store"));
         };
         let mut waiting = self.inner.txns.unconfirmed.lock();
         waiting.requests.push((ts, held, room));
@@ -68,7 +68,7 @@ impl Store {
                 Held::Write(write) if ts <= newest => writes.push(write),
                 Held::Read(read) if ts <= newest => reads.push(read),
                 _ if answer.is_some() => held.refuse(Error::Invalid(format!(
-                    "timestamp {ts} lies in the future: take timestamps from placement"
+                    "timestamp {ts} is in the future: take timestamps from placement"
                 ))),
                 Held::Write(Proposal { context, .. }) | Held::Read(ReadRequest { context, .. }) => {
                     // A store that is cut off must not keep its clients from looking for the next leader.

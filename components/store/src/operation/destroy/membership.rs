@@ -248,7 +248,7 @@ impl Peer {
             return false;
         }
         if let Err(error) = self.check_removal(region) {
-            tracing::debug!(region = self.region_id.0, %error, "the peer stays: this descriptor does not show its removal");
+            tracing::debug!(region = self.region_id.0, %error, "the replica stays: this descriptor does not show its removal");
             return false;
         }
         if self.is_empty_peer() {
@@ -259,7 +259,7 @@ impl Peer {
             tracing::info!(
                 region = self.region_id.0,
                 peer = self.me.id.0,
-                "this peer was removed from its region"
+                "this replica was removed from its region"
             );
             self.operations.is_removed = true;
             false
@@ -287,7 +287,7 @@ impl Peer {
             tracing::info!(
                 region = self.region_id.0,
                 peer = self.me.id.0,
-                "this peer's region was absorbed by a neighbour"
+                "this replica's region was merged into a neighbour"
             );
             self.operations.is_removed = true;
         }
@@ -329,7 +329,7 @@ impl Peer {
         tracing::info!(
             region = self.region_id.0,
             peer = self.me.id.0,
-            "placement ends this peer: it was removed"
+            "placement reports that this replica was removed"
         );
         self.operations.is_removed = true;
         Ok(())

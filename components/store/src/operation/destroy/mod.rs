@@ -72,7 +72,7 @@ impl RaftWorker {
             tracing::info!(
                 region = region_id.0,
                 peer = peer_id.0,
-                "this peer ends without data, as it began"
+                "removing this replica, which never had data"
             );
             self.shared.views.remove(region_id);
             self.out.batch.writes.push(clearing(region_id));
@@ -81,7 +81,7 @@ impl RaftWorker {
         tracing::info!(
             region = region_id.0,
             peer = peer_id.0,
-            "this peer ends: it was removed from its region"
+            "destroying this replica: it was removed from its region"
         );
         self.lifecycle.endings.insert(region_id, peer_id);
         if region_id == RegionId::PLACEMENT {
@@ -107,7 +107,7 @@ impl RaftWorker {
             tracing::info!(
                 region = region_id.0,
                 peer = peer_id.0,
-                "this peer has ended, and its data is deleted"
+                "this replica is destroyed, and its data is deleted"
             );
             self.lifecycle.endings.remove(&region_id);
             self.retry_claims();
@@ -151,7 +151,7 @@ impl ApplyWorker {
             write_effect(&record.change, rows);
             Ok(())
         });
-        if self.shared.damage.or_damage(region_id, "end a peer", written).is_none() {
+        if self.shared.damage.or_damage(region_id, "destroy a replica", written).is_none() {
             return;
         }
         self.shared.damage.on_peer_ended(region_id);

@@ -71,7 +71,7 @@ enum Progress {
 /// The reason why a peer ends without a copy.
 #[derive(Debug, thiserror::Error)]
 enum NoCopy {
-    #[error("the disk has too little room")]
+    #[error("the disk has too little free space")]
     NoRoom,
     #[error(transparent)]
     Read(#[from] kv::Error),
@@ -128,14 +128,14 @@ impl Trash {
                 tracing::info!(
                     region = region.0,
                     file = name,
-                    "the trash keeps this peer's data for an hour"
+                    "the trash keeps this replica's data for an hour"
                 );
                 self.files_bytes += size_bytes;
                 self.files.push_back(TrashFile { name, size_bytes, kept_until: now + TRASH_KEPT });
             }
             Err(NoCopy::Write(error)) if !error.is_limit() => {
                 // The peer keeps its data, and the next start copies it again.
-                self.parts.damage.or_fatal::<()>("copy a peer to the trash", Err(error));
+                self.parts.damage.or_fatal::<()>("copy a replica to the trash", Err(error));
                 return;
             }
             Err(reason) => {
@@ -144,9 +144,9 @@ impl Trash {
                 {
                     self.parts
                         .damage
-                        .report(region, Cause::Past { doing: "copy a peer to the trash", error });
+                        .report(region, Cause::Past { doing: "copy a replica to the trash", error });
                 }
-                tracing::warn!(region = region.0, %reason, "the trash keeps no copy of this peer's data");
+                tracing::warn!(region = region.0, %reason, "the trash keeps no copy of this replica's data");
                 delete(&copying.name, &self.parts);
             }
         }
@@ -166,7 +166,10 @@ impl Trash {
                 if self.size_bytes() <= bytes_max {
                     return;
                 }
-                tracing::warn!(file = oldest.name, "the disk has little room: a file leaves the trash early");
+                tracing::warn!(
+                    file = oldest.name,
+                    "the disk is low on space: deleting a file from the trash early"
+                );
             }
             delete(&oldest.name, &self.parts);
             self.forget(0);

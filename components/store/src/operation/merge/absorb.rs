@@ -66,7 +66,7 @@ impl RaftWorker {
         };
         let store_id = self.shared.ident.store_id;
         let Some(ended) = draft.source.find_peer_on(store_id) else {
-            let error = format!("its source, region {}, has no peer here", draft.source.id);
+            let error = format!("its source, region {}, has no replica here", draft.source.id);
             return self
                 .shared
                 .damage

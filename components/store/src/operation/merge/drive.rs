@@ -62,8 +62,10 @@ impl Peer {
         } else if now < merge.until {
             self.operations.waiting_merge = Some(merge);
         } else {
-            let text =
-                format!("a peer of region {} is damaged, does not answer or is far behind", self.region_id);
+            let text = format!(
+                "a replica of region {} is corrupt, does not answer or is far behind",
+                self.region_id
+            );
             merge.responder.reply(Err(Error::Refused(text)));
         }
     }

@@ -31,7 +31,7 @@ pub(in crate::operation) fn check(
         (MergeStep::Freeze { epoch, .. }, None) => {
             check_epoch(*epoch)?;
             if region.configuration().is_joint() {
-                return Err(Error::Refused("the region's peers are being changed".to_owned()));
+                return Err(Error::Refused("the region's replicas are being changed".to_owned()));
             }
             Ok(())
         }
@@ -64,7 +64,7 @@ fn check_neighbours(target: &Region, source: &Region) -> Result<()> {
         return Err(Error::Invalid(format!("region {} does not begin where region {} ends", ids.1, ids.0)));
     }
     if target.configuration().is_joint() || source.configuration().is_joint() {
-        return Err(Error::Refused("the peers of one of the regions are being changed".to_owned()));
+        return Err(Error::Refused("the replicas of one of the regions are being changed".to_owned()));
     }
     if !target.has_stores_of(source) {
         return Err(Error::Refused(format!("regions {} and {} are on different stores", ids.0, ids.1)));
@@ -82,7 +82,7 @@ impl Applier {
         round: &mut kv::Round,
     ) -> std::result::Result<(), ApplyError> {
         let MergeCommand { change_id, step } = command;
-        tracing::info!(region = self.region.id.0, merge = change_id, ?step, "a merge goes on");
+        tracing::info!(region = self.region.id.0, merge = change_id, ?step, "a merge is in progress");
         let part = match step {
             MergeStep::Hold { source, .. } => Some(MergePart::Target { change_id, source }),
             MergeStep::Freeze { target_id, .. } => {

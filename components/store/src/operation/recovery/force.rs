@@ -10,7 +10,7 @@ impl RaftWorker {
     pub(in crate::operation) fn on_force(&mut self, now: Now, region_id: RegionId, absent: &[PeerId]) {
         let fence = &self.shared.fence;
         if let Some(living) = fence.living(now.monotonic) {
-            tracing::warn!(region = region_id.0, %living, "no leader is forced: a lost store was heard, or may have been");
+            tracing::warn!(region = region_id.0, %living, "no leader is forced: a lost store may still be alive");
             return;
         }
         let Some(peer) =
@@ -27,7 +27,7 @@ impl RaftWorker {
         peer.probe(now.monotonic);
         match peer.group.force_leader(now.monotonic, &lost, ConfigurationChange::FORCED) {
             Ok(()) => {
-                tracing::warn!(region = region_id.0, ?lost, "this peer campaigns without the lost ones")
+                tracing::warn!(region = region_id.0, ?lost, "this replica campaigns without the lost ones")
             }
             Err(error) => tracing::info!(region = region_id.0, %error, "no leader is forced"),
         }

@@ -31,7 +31,7 @@ impl Store {
             }
             RecoveryOrder::Discard(regions) => regions.into_iter().for_each(|id| self.discard(id)),
             RecoveryOrder::Register(_) | RecoveryOrder::Settings(_) => {
-                return Err(Error::Invalid("this order concerns no peer".to_owned()));
+                return Err(Error::Invalid("this order concerns no replica".to_owned()));
             }
             RecoveryOrder::Found(regions) => {
                 for region in regions {
@@ -51,7 +51,7 @@ impl Store {
         if peers.is_empty() {
             return;
         }
-        tracing::warn!(region = region_id.0, "the recovery discards this outdated peer");
+        tracing::warn!(region = region_id.0, "the recovery discards this outdated replica");
         let without = Region { peers, epoch: region.epoch.after_recovery(), ..Region::clone(&region) };
         self.admin(AdminRequest {
             region_id,

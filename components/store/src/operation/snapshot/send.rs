@@ -263,7 +263,7 @@ impl SnapshotWorker {
                 // The last pair may exceed what was reserved, by less than a value.
                 let excess_bytes = chunk.size_bytes().saturating_sub(chunk_bytes);
                 if !sending.reservation.grow(excess_bytes) {
-                    tracing::debug!(excess_bytes, "a chunk exceeds the ledger's share");
+                    tracing::debug!(excess_bytes, "a chunk exceeds the memory limit for snapshots");
                 }
                 let bytes = sending.reservation.bytes() - reserved_bytes;
                 unacked.push_back(Unacked { number, start, bytes });

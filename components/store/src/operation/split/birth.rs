@@ -115,7 +115,7 @@ impl RaftWorker {
         } else {
             group.greet_at_birth();
         }
-        tracing::info!(region = region_id.0, peer = me.id.0, leads, "this peer begins with its region");
+        tracing::info!(region = region_id.0, peer = me.id.0, leads, "created this replica by a split");
         let start = PeerStart {
             region_id,
             me,

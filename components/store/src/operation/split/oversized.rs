@@ -19,7 +19,7 @@ impl Peer {
         if keys.is_empty() {
             tracing::info!(
                 region = self.region_id.0,
-                "the region is too large and cannot be split: it has no key to divide it at"
+                "the region is too large and cannot be split: it has no split key"
             );
             return;
         }

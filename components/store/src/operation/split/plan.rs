@@ -30,13 +30,13 @@ impl SplitDraft {
 /// Refuses a split that this region cannot carry out.
 pub(in crate::operation) fn check(split: &Split, region: &Region) -> Result<()> {
     if region.id == RegionId::PLACEMENT {
-        return Err(Error::Invalid("the placement group has no keys to divide".to_owned()));
+        return Err(Error::Invalid("the placement group has no keys to split".to_owned()));
     }
     if split.epoch != region.epoch {
         return Err(Error::EpochNotMatch { current: vec![region.clone()] });
     }
     if region.configuration().is_joint() {
-        return Err(Error::Refused("the region's peers are being changed".to_owned()));
+        return Err(Error::Refused("the region's replicas are being changed".to_owned()));
     }
     if split.children.is_empty() {
         return Err(Error::Invalid("a split names at least one key".to_owned()));

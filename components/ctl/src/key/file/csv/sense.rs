@@ -95,7 +95,7 @@ impl CsvReader {
         if width < named
             && (is_export || self.last_width > Some(width) || (!is_terminated && self.last_width.is_none()))
         {
-            Err(format!("{}, so it may be cut: complete it", counts()))
+            Err(format!("{}, so it may be truncated: complete it", counts()))
         } else if is_uneven {
             Err(format!(
                 "it has {width} cells, unlike the rows above: give all rows the cells of the header, and {}",
@@ -108,7 +108,7 @@ impl CsvReader {
             && !is_filled(&fields[ENCODING])
             && fields.iter().flatten().any(|text| text.contains('\\'))
         {
-            Err("the file may be cut before the encoding: complete the line, and end it".to_owned())
+            Err("the file may be truncated before the encoding: complete the line, and end it".to_owned())
         } else {
             Ok(())
         }

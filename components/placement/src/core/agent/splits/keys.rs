@@ -56,7 +56,7 @@ impl LedSplit {
             2.. => "no boundary lies between its keys",
         };
         Err(Error::Invalid(format!(
-            "region {region_id} cannot be divided: {reason}. Name the keys of the split (--at KEY)"
+            "region {region_id} cannot be split: {reason}. Name the keys of the split (--at KEY)"
         )))
     }
 }

@@ -70,7 +70,7 @@ impl Agent {
             led.callers.extend(caller.filter(|caller| !led.callers.contains(caller)));
             if matches!(led.stage, LedStage::Finding) {
                 // This refusal shows the caller that the split goes on, so it waits on.
-                let stage = "the keys at which it is divided are being looked for".to_owned();
+                let stage = "looking for split keys".to_owned();
                 self.respond(caller, Err(Error::Changing { region_id, operation_id: change_id, stage }));
             }
             return;

@@ -521,7 +521,7 @@ fn callers_learn_that_the_search_for_keys_goes_on() {
     let (to, id, _) = calls_of(other.round()).pop().expect("the agent does not ask the placement leader");
     other.respond(to.0, id, found_at(3, 4));
     for _ in 0..20 {
-        let stage = "keys are being looked for".to_owned();
+        let stage = "looking for split keys".to_owned();
         let going_on = Error::Changing { region_id: RegionId(2), operation_id: 77, stage };
         for (to, id, _) in splits_of(other.pass(CALL_RESEND_AFTER)) {
             other.respond(to.0, id, Response::Failed(going_on.clone()));

@@ -27,7 +27,7 @@ impl Serving {
         {
             let (id, kind) = (region.id, pin.kind);
             return Err(Error::Invalid(format!(
-                "region {id} has a pin of its {kind}: say --pin to replace it, or release it with `sheaf region unpin {id} --only {kind}`"
+                "region {id} has a pin of its {kind}: pass --pin to replace it, or release it with `sheaf region unpin {id} --only {kind}`"
             )));
         }
         let peers = if goal.peers().is_empty() { &region.peers } else { goal.peers() };

@@ -89,8 +89,8 @@ impl Serving {
             return;
         } else if let Some(id) = self.find_needed_store(run, digests, operation) {
             format!(
-                "store {id} has sent no digest, and may have the last correct replica: fix that store, or give the replica \
-                 up with `sheaf region remove-peer {region_id} --on {id}`"
+                "store {id} has sent no digest, and may have the last correct replica: fix that store, or drop the \
+                 replica with `sheaf region remove-peer {region_id} --on {id}`"
             )
         } else {
             self.soft.scrubs.cleared_moves.insert(operation.id);

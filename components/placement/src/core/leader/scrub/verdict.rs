@@ -105,14 +105,14 @@ impl Serving {
             Judgement::Unproven(peers) => (
                 Verdict::Disputed,
                 format!(
-                    "its copies differed, and the data on {} is damaged or was copied since",
+                    "its replicas differed, and the data on {} is corrupt or was copied since",
                     stores(&peers)
                 ),
             ),
             Judgement::Equal if digests.len() == 1 => {
-                return (Verdict::Sound, "its only copy is readable".to_owned());
+                return (Verdict::Sound, "its only replica is readable".to_owned());
             }
-            Judgement::Equal => return (Verdict::Sound, format!("its {} copies are equal", digests.len())),
+            Judgement::Equal => return (Verdict::Sound, format!("its {} replicas are equal", digests.len())),
             Judgement::Outvoted(peer_id) if suspect != Some(peer_id) => {
                 scrubs.suspects.insert(region.id, peer_id);
                 scrubs.wanted.insert(region.id);
@@ -125,7 +125,7 @@ impl Serving {
                 let (odd, others) = (stores(&[peer_id]), stores(&others));
                 (
                     Verdict::Damaged,
-                    format!("its copy on {odd} differs from those on {others}, and is being replaced"),
+                    format!("its replica on {odd} differs from those on {others}, and is being replaced"),
                 )
             }
             Judgement::Split(groups) => {
@@ -133,7 +133,7 @@ impl Serving {
                 (
                     Verdict::Disputed,
                     format!(
-                        "its copies differ ({}), and no majority is known to be sound",
+                        "its replicas differ ({}), and no majority is known to be correct",
                         groups.join(" against ")
                     ),
                 )
@@ -143,7 +143,7 @@ impl Serving {
             true => text + &describe_sources(region, digests, self.verified_of(region.id)),
             false => text,
         };
-        tracing::warn!(region = id, "region {id} is damaged: {text}");
+        tracing::warn!(region = id, "region {id} is corrupt: {text}");
         (verdict, text)
     }
 
@@ -153,12 +153,13 @@ impl Serving {
         let is_undecided =
             self.verified_of(region.id).is_disputed && !self.soft.scrubs.convicted.contains_key(&region.id);
         Some(match self.may_quarantine(region, store_id) && !is_undecided {
-            true => {
-                (Verdict::Damaged, format!("its copy on store {store_id} is damaged, and is being replaced"))
-            }
+            true => (
+                Verdict::Damaged,
+                format!("its replica on store {store_id} is corrupt, and is being replaced"),
+            ),
             false => (
                 Verdict::Disputed,
-                format!("its copy on store {store_id} is damaged, and no sound majority lives"),
+                format!("its replica on store {store_id} is corrupt, and no healthy majority is up"),
             ),
         })
     }
@@ -187,7 +188,7 @@ fn describe_sources(region: &Region, digests: &[Digest], before: Verified) -> St
         return String::new();
     }
     format!(
-        ". Since the replicas were last known to be equal, {}. A copy that agrees with its source proves nothing",
+        ". Since the replicas were last known to be equal, {}. A replica that agrees with its source proves nothing",
         copied.join(", and ")
     )
 }

@@ -39,7 +39,7 @@ fn a_change_has_one_name_and_one_outcome() {
     let request = ChangeRequest { change_id, ..moving(&cluster) };
     assert_eq!(cluster.call(request.clone()), Ok(change_id));
     assert_eq!(cluster.call(request.clone()), Ok(change_id), "the request came twice");
-    let stage = "new peers are being added".to_owned();
+    let stage = "new replicas are being added".to_owned();
     let changing = Error::Changing { region_id: RegionId(2), operation_id: change_id, stage };
     assert_eq!(cluster.run("add 2 d"), Err(changing));
     cluster.run("obey; lose-goals").unwrap();

@@ -96,7 +96,7 @@ fn an_old_or_silent_store_is_named_and_nothing_changes() {
     );
     cluster.install("c", NEW);
     cluster.run("silent d; pass 11s").unwrap();
-    assert!(refusal(cluster.finalize()).contains(&format!("store {d} is silent")));
+    assert!(refusal(cluster.finalize()).contains(&format!("store {d} is unresponsive")));
     assert_eq!(cluster.versions(), (OLD, OLD));
     cluster.run("forget d").unwrap();
     cluster.finalize().unwrap();
