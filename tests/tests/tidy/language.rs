@@ -151,3 +151,51 @@ fn subjects_of_commits_are_short() {
     let violations: Vec<_> = subjects.lines().filter(is_long).map(str::to_owned).collect();
     assert_none(&format!("subjects of commits with more than {SUBJECT_LEN_MAX} characters"), &violations);
 }
+
+/// Words that a message does not use, each with the usual term.
+const MESSAGE_WORDS: &[(&str, &str)] = &[
+    ("copies", "replicas"),
+    ("damaged", "corrupt"),
+    ("sound", "healthy, or intact"),
+    ("room", "free space, or memory"),
+    ("silent", "unresponsive"),
+    ("heard", "reached"),
+    ("mend", "fix"),
+    ("anew", "again"),
+    ("processor", "CPU"),
+    ("for good", "permanently"),
+];
+
+/// Phrases in which such a word is a released name.
+const RELEASED_PHRASES: &[&str] = &[
+    "few-copies",
+    "balance_by copies",
+    "kinds are copies",
+    "copies = ",
+    "explain damaged",
+    "--problem damaged",
+    "damaged, resigned",
+];
+
+/// Parts of the paths of code that users do not run.
+const NOT_SHIPPED: &[&str] = &["tests", "/examples/", "/conformance/", "components/sim/", "components/raft/"];
+
+/// Looks only at the strings that begin in a line, up to the end of that line.
+#[test]
+fn messages_use_the_usual_terms() {
+    let mut violations = Vec::new();
+    for (name, source) in sources().filter(|(name, _)| !NOT_SHIPPED.iter().any(|part| name.contains(part))) {
+        let lines = source.lines().take_while(|line| !line.ends_with("mod tests {")).enumerate();
+        for (number, line) in lines.filter(|(_, line)| !line.trim_start().starts_with("//")) {
+            // A string without a space is a name, and so is a word in braces.
+            for string in line.split('"').skip(1).step_by(2).filter(|string| string.contains(' ')) {
+                let text = string.to_lowercase().replace('{', "_");
+                let text = RELEASED_PHRASES.iter().fold(text, |text, phrase| text.replace(phrase, ""));
+                for (word, usual) in MESSAGE_WORDS.iter().filter(|(word, _)| has_phrase(&text, word)) {
+                    violations.push(format!("{name}:{}: \"{word}\": write {usual}", number + 1));
+                }
+            }
+        }
+    }
+    assert_none("messages with a word that has a more usual term", &violations);
+}
