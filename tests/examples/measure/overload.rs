@@ -4,8 +4,8 @@
 //! Requests leave at a fixed rate, whatever the answers are, and none is sent twice. Each gets one result: done, busy,
 //! or late. A second client makes 50 small requests per second in the same region, and retries when it is told "busy".
 //!
-//! The speed of a virtual machine changes within minutes. So each round first runs at about the highest rate at which no
-//! request is refused, and then at multiples of the rate that this run has sustained.
+//! The speed of a virtual machine changes within minutes. So each round first runs at a base rate, which rises from round to
+//! round until a request is refused, and then at multiples of the rate that this run has reached.
 //!
 //! The generator shares the machine with the stores. So it encodes each request once, and decodes equal answers once.
 
@@ -49,7 +49,7 @@ pub(crate) struct Options {
     /// A first guess of the requests per second that the stores sustain.
     #[arg(long, default_value_t = 30_000, value_parser = clap::value_parser!(u64).range(1..))]
     rate: u64,
-    /// Multiples of the sustained rate, with one run for each in every round.
+    /// Multiples of the base rate, with one run for each in every round.
     #[arg(long, value_delimiter = ',', default_values_t = [2, 5], value_parser = clap::value_parser!(u64).range(2..))]
     times: Vec<u64>,
     /// Number of rounds. Many short runs depend less on a machine's drift.
@@ -132,14 +132,14 @@ pub(crate) async fn measure(options: &Options, summary: &mut Summary) -> Result<
     let (mut guess, mut multiples) = (options.rate, options.times.clone());
     for _ in 0..options.rounds {
         let answers = target.load(guess, options).await?;
-        let sustained = answers.rate(options.seconds);
-        ensure!(sustained > 0, "the stores carry out no request in time");
-        guess = if answers.busy.is_empty() { guess + guess / 10 } else { sustained - sustained / 20 };
-        done_rates.entry(1).or_default().push(sustained);
+        let base = answers.rate(options.seconds);
+        ensure!(base > 0, "the stores carry out no request in time");
+        guess = if answers.busy.is_empty() { guess + guess / 10 } else { base - base / 20 };
+        done_rates.entry(1).or_default().push(base);
         // A run leaves flushes and compactions to the next one, so no multiple may always come last.
         multiples.reverse();
         for times in &multiples {
-            let answers = target.load(times * sustained, options).await?;
+            let answers = target.load(times * base, options).await?;
             done_rates.entry(*times).or_default().push(answers.rate(options.seconds));
         }
     }
@@ -182,7 +182,7 @@ fn add_means(done_rates: &BTreeMap<u64, Vec<u64>>, summary: &mut Summary) {
     for (times, rates) in done_rates {
         let done = mean(rates);
         summary.add(
-            format!("{times} × the sustained rate"),
+            format!("{times} × the base rate"),
             format!("{done}/s done in time, {} % of the best", 100 * done / best),
         );
     }
