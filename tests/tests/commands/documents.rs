@@ -6,21 +6,15 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use bench::Child;
 use tests::{Cluster, Options, Verb, eventually};
 
-use super::{DONE, END_TIMEOUT, run};
+use super::{DONE, END_TIMEOUT, run, samples::Page};
 
 /// The documents whose examples need the cluster of the walk through all commands.
-pub(crate) const GUIDES: [&str; 6] = [
-    "README.md",
-    "docs/manual/balance.md",
-    "docs/manual/security.md",
-    "docs/manual/troubleshoot.md",
-    "docs/manual/recover.md",
-    "docs/manual/operate.md",
-];
+pub(crate) const GUIDES: [&str; 4] =
+    ["README.md", "docs/manual/balance.md", "docs/manual/security.md", "docs/manual/troubleshoot.md"];
 
 /// The documents whose examples need three stores in the zones a, b and c.
 const OTHERS: &[&str] = &[
@@ -32,6 +26,9 @@ const OTHERS: &[&str] = &[
     "docs/manual/backup.md",
     "docs/manual/transactions.md",
 ];
+
+/// The documents in which stores die, so that each needs a cluster of its own.
+const FAILURES: [&str; 2] = ["docs/manual/operate.md", "docs/manual/recover.md"];
 
 /// The documents whose examples the tests in `deployments` run.
 const DEPLOYMENTS: [&str; 2] = ["docs/manual/containers.md", "docs/manual/tour.md"];
@@ -62,7 +59,17 @@ pub(crate) fn root() -> PathBuf {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_examples_that_need_three_stores_run() -> Result<()> {
     let labels = vec!["zone=a", "zone=b", "zone=c"];
-    run_all(&Cluster::start(Options { labels, ..Options::default() }).await?, OTHERS).await
+    run_all(&mut Cluster::start(Options { labels, ..Options::default() }).await?, OTHERS).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_examples_in_which_stores_die_run() -> Result<()> {
+    for document in FAILURES {
+        let mut cluster = Cluster::start(Options::default()).await?;
+        cluster.whole(3).await?;
+        run_all(&mut cluster, &[document]).await?;
+    }
+    Ok(())
 }
 
 #[test]
@@ -75,8 +82,12 @@ fn no_document_has_an_example_that_no_test_runs() -> Result<()> {
                 folders.push(name);
             } else if name.extension().is_some_and(|extension| extension == "md") {
                 let text = fs::read_to_string(root().join(&name))?;
-                let is_listed =
-                    GUIDES.iter().chain(OTHERS).chain(&DEPLOYMENTS).any(|listed| name == Path::new(listed));
+                let is_listed = GUIDES
+                    .iter()
+                    .chain(OTHERS)
+                    .chain(&FAILURES)
+                    .chain(&DEPLOYMENTS)
+                    .any(|listed| name == Path::new(listed));
                 let is_run = |line: &str| is_listed && lines_of(&text).contains(&line);
                 let is_example = |line: &str| line.trim_start_matches([' ', '$']).starts_with("sheaf ");
                 let missed = text.lines().find(|line| is_example(line) && !is_run(line));
@@ -91,41 +102,77 @@ fn no_document_has_an_example_that_no_test_runs() -> Result<()> {
     Ok(())
 }
 
-/// Runs every line of a `sh` block that begins with `sheaf`. The stores of `cluster` are those that a line asks if it names none.
-pub(crate) async fn run_all(cluster: &Cluster, documents: &[&str]) -> Result<()> {
+/// Runs every line of a `sh` block that begins with `sheaf`, and checks the output that the page shows. The stores of `cluster`
+/// are those that a line asks if it names none. A line must succeed, unless it ends in `# exits with CODE`.
+pub(crate) async fn run_all(cluster: &mut Cluster, documents: &[&str]) -> Result<()> {
     for document in documents {
-        let text = fs::read_to_string(root().join(document))?;
-        let folder = tempfile::tempdir()?;
+        let (mut page, folder) = (Page::read(root().join(document))?, tempfile::tempdir()?);
         let (mut started, mut addresses, mut join) = (Started::default(), BTreeMap::new(), String::new());
-        let lines = lines_of(&text);
-        ensure!(lines.iter().any(|line| line.starts_with("sheaf ")), "{document} has no examples any more");
-        if !lines.iter().any(|line| line.starts_with("sheaf start ")) {
+        let (steps, mut environment) = (page.steps(), String::new());
+        ensure!(
+            steps.iter().any(|step| step.line.starts_with("sheaf ")),
+            "{document} has no examples any more"
+        );
+        if !steps.iter().any(|step| step.line.starts_with("sheaf start ")) {
             // Ids do not follow the order of the addresses, and an example may have retired a store with a higher one.
             for store_id in 1..=3 {
                 let address = cluster.addresses().swap_remove(cluster.find_store(store_id).await?);
-                addresses.insert(format!("127.0.0.1:{}", 20_160 + store_id), address);
+                addresses.insert(address_of(store_id), address);
             }
         }
-        for line in lines {
-            let line = shortened(line).replace("/tmp/", "").replace("$JOIN", &join);
+        for step in steps {
+            let line = shortened(&step.line).replace("/tmp/", "").replace("$JOIN", &join);
             let line = localized(&line, &mut addresses)?
                 + if line.ends_with(SHORT_FLAGS) { " --allow-debug" } else { "" };
-            if let Some(value) = line.strip_prefix("JOIN=") {
+            if let Some(event) = line.strip_prefix("<!-- test: ") {
+                cause(cluster, event.trim_end_matches(" -->"), &mut addresses).await?;
+            } else if let Some(value) = line.strip_prefix("JOIN=") {
                 value.clone_into(&mut join);
+            } else if step.line == "export SHEAF_CLUSTER=$JOIN" {
+                environment = format!("env SHEAF_CLUSTER={join} ");
             } else if let Some(arguments) = line.strip_prefix("sheaf start ") {
                 started.start(folder.path(), arguments)?;
             } else if line.starts_with("sheaf ") {
-                // The stores that a reader has just started need a moment.
+                let code =
+                    line.split_once("# exits with ").and_then(|(_, code)| code.parse::<i32>().ok()).or(DONE);
+                // A reader is slower than a store's start, or the news of its death.
                 eventually(&line, END_TIMEOUT, async || {
-                    let ended = run(cluster, folder.path(), &line).await?;
-                    ensure!(ended.code == DONE, "{document}: {line}: {ended:?}");
-                    Ok(())
+                    let ended = run(cluster, folder.path(), &format!("{environment}{line}")).await?;
+                    ensure!(ended.code == code, "{document}: {line}: {ended:?}");
+                    page.check(&step, &ended.output)
                 })
                 .await?;
             }
         }
+        page.finish(&addresses)?;
     }
     Ok(())
+}
+
+/// Returns the address that the documents give to a store.
+fn address_of(store_id: u64) -> String {
+    format!("127.0.0.1:{}", 20_160 + store_id)
+}
+
+/// Causes an event that a page describes in prose: `add a store`, `kill store ID` or `status says TEXT`.
+async fn cause(cluster: &mut Cluster, event: &str, addresses: &mut BTreeMap<String, String>) -> Result<()> {
+    if event == "add a store" {
+        let at = cluster.add_store()?;
+        addresses.insert(address_of(cluster.store_id(at).await?), cluster.addresses().swap_remove(at));
+        return Ok(());
+    }
+    if let Some(store_id) = event.strip_prefix("kill store ") {
+        let address = addresses.get(&address_of(store_id.parse()?));
+        let at = cluster.addresses().iter().position(|it| Some(it) == address).context("the store")?;
+        return cluster.kill(at);
+    }
+    let text = event.strip_prefix("status says ").with_context(|| format!("unknown event: {event}"))?;
+    eventually(event, END_TIMEOUT, async || {
+        let status = run(cluster, cluster.folder(), "sheaf status").await?;
+        ensure!(status.output.contains(text), "{status:?}");
+        Ok(())
+    })
+    .await
 }
 
 /// Returns a measurement with a small load, and any other line as it is.

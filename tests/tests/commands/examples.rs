@@ -42,7 +42,7 @@ async fn prepare(cluster: &Cluster, folder: &Path) -> Result<String> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_command_has_help_with_examples_that_run() -> Result<()> {
-    let cluster = Cluster::start(Options { stores: 5, ..Options::default() }).await?;
+    let mut cluster = Cluster::start(Options { stores: 5, ..Options::default() }).await?;
     // With five stores the placement group has more voters than other regions.
     for at in 0..5 {
         cluster.store_id(at).await?;
@@ -72,7 +72,7 @@ async fn every_command_has_help_with_examples_that_run() -> Result<()> {
             check(cluster, folder.path(), class, &line).await.with_context(|| line.clone())?;
         }
     }
-    documents::run_all(&cluster, &documents::GUIDES).await
+    documents::run_all(&mut cluster, &documents::GUIDES).await
 }
 
 /// Runs an example by the rules of its class.

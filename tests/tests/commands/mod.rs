@@ -15,6 +15,7 @@ mod operations;
 mod outputs;
 mod packages;
 mod pages;
+pub(crate) mod samples;
 mod state;
 mod statements;
 

@@ -1,20 +1,23 @@
 //! The manual's tour, and its calls with grpcurl, in a folder without the source tree.
 
-use std::{collections::BTreeMap, fs};
+use std::collections::BTreeMap;
 
 use anyhow::{Result, ensure};
 use tests::{Cluster, Options, eventually};
 
 use super::{TIMEOUT, block, shell};
-use crate::commands::documents::{Started, lines_of, localized, root, shortened};
+use crate::commands::{
+    documents::{Started, localized, root, shortened},
+    samples::Page,
+};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_tour_runs_measures_splits_and_moves() -> Result<()> {
-    let (page, folder) = (fs::read_to_string(root().join("docs/manual/tour.md"))?, tempfile::tempdir()?);
+    let (mut page, folder) = (Page::read(root().join("docs/manual/tour.md"))?, tempfile::tempdir()?);
     let (mut started, mut addresses, mut join, mut exports) =
         (Started::default(), BTreeMap::new(), String::new(), String::new());
-    for line in lines_of(&page) {
-        let line = localized(&shortened(line), &mut addresses)?
+    for step in page.steps() {
+        let line = localized(&shortened(&step.line), &mut addresses)?
             .replace("/tmp/", "")
             .replace("$JOIN", &join)
             .replace("bench put", "bench put --allow-debug");
@@ -27,7 +30,7 @@ async fn the_tour_runs_measures_splits_and_moves() -> Result<()> {
         } else {
             // A reader is slower than a store's start, or a transfer that follows a split.
             eventually(&line, TIMEOUT, async || {
-                shell(folder.path(), &format!("{exports}\n{line}")).map(drop)
+                page.check(&step, &shell(folder.path(), &format!("{exports}\n{line}"))?)
             })
             .await?;
         }
@@ -44,7 +47,7 @@ async fn the_tour_runs_measures_splits_and_moves() -> Result<()> {
     .await?;
     let ended = shell(folder.path(), &format!("{exports}\nsheaf op list --ended"))?;
     ensure!(ended.matches("split region 2").count() >= 2, "{ended}");
-    Ok(())
+    page.finish(&addresses)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

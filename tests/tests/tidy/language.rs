@@ -53,7 +53,8 @@ const DIARY_PHRASES: &[&str] = &[
 
 /// The commits that wrote the released formats, and the pages that describe formats and upgrades.
 const FORMAT_COMMITS: &[&str] = &["6edfa72", "7a8f4d8", "deeb81f4", "69cde7af"];
-const FORMAT_PAGES: &[&str] = &["docs/manual/upgrade.md", "docs/internals/disk-format.md", "CONTRIBUTING.md"];
+const FORMAT_PAGES: &[&str] =
+    &["docs/manual/upgrade.md", "docs/internals/disk-format.md", "CONTRIBUTING.md", "CHANGELOG.md"];
 
 /// The longest subject of a commit that logs and reviews show whole.
 const SUBJECT_LEN_MAX: usize = 72;
