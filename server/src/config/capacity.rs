@@ -38,7 +38,7 @@ impl Capacity {
         }
     }
 
-    /// Returns the value of each key that follows the machine. docs/manual/deploy.md has these rules as a table.
+    /// Returns the value of each key that follows the machine. docs/reference/thresholds.md has these rules as a table.
     pub(super) fn values(self) -> [(&'static str, String); 12] {
         let Capacity { cores, memory_bytes, open_files } = self;
         let threads = |cores_each: u64, min: u64| (cores / cores_each).clamp(min, 64).to_string();
@@ -150,7 +150,8 @@ mod tests {
         let columns = machines
             .map(|(cores, memory_bytes, open_files)| Capacity { cores, memory_bytes, open_files }.values());
         let page =
-            fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/manual/deploy.md")).unwrap();
+            fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/thresholds.md"))
+                .unwrap();
         for (row, (key, _)) in columns[0].iter().enumerate() {
             let cells = columns.each_ref().map(|column| column[row].1.as_str()).join(" | ");
             let line = page.lines().find(|line| line.starts_with(&format!("| `{key}` |")));
