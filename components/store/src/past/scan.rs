@@ -1,7 +1,7 @@
 //! Scans of regions as they were.
 //!
 //! Clients know regions as they were a while ago. Most clients learn from a region error how a region has changed; one takes the
-//! error for an answer without pairs (decision 0012). For that client a store answers a scan that it would refuse after a split
+//! error for an answer without pairs (docs/reference/protocol.md). For that client a store answers a scan that it would refuse after a split
 //! or a merge, if it has peers of every region that holds the keys now. The answer covers exactly the keys that the region
 //! had when the client learnt of it, because the client goes on behind them. Each part is a linearizable read of its own region.
 //!

@@ -1,4 +1,4 @@
-//! Log truncation (decision 0004).
+//! Log truncation (docs/internals/life-of-a-snapshot.md).
 //!
 //! A crash needs the entries whose effects are not flushed, so these always stay. A flushed entry goes as soon as every peer has
 //! it. Else each peer keeps a few for followers that are briefly behind, and a leader keeps more. Both have bounds of count,

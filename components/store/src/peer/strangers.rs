@@ -1,4 +1,4 @@
-//! Strangers: stores that no configuration in a peer's log names (decision 0038).
+//! Strangers: stores that no configuration in a peer's log names (docs/internals/life-of-a-peer.md).
 //!
 //! In plain Raft a peer follows any sender with a higher term, because it may have missed the entry that added the sender. So
 //! one faulty store could depose every leader and replace the data of every region. Here a peer believes a stranger only

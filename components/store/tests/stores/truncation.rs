@@ -1,4 +1,4 @@
-//! The entries that a log keeps after their data is flushed (decision 0004).
+//! The entries that a log keeps after their data is flushed (docs/internals/life-of-a-snapshot.md).
 
 use std::time::Duration;
 

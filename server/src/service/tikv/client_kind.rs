@@ -13,7 +13,7 @@ pub(crate) enum ClientKind {
     /// with its user agent do not count: they may come from any program or proxy in Go.
     Go,
     /// PyPI's `tikv-client` 0.0.4, which is built on an early client-rust. It is guarded like any other, and its scans
-    /// take a region error for an answer without pairs (decision 0012).
+    /// take a region error for an answer without pairs (docs/reference/protocol.md).
     EarlyRust,
     /// A stream with tonic's default headers, as the crate `client` of formats 1 and 2 opens. It is guarded like any other,
     /// and only a refused read has the form after which that crate asks for fewer pairs.
