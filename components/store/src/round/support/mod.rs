@@ -63,7 +63,7 @@ impl Support {
         if !shared.version.get().has(Feature::Support) {
             return;
         }
-        if peer.operations.has_work() {
+        if peer.operations.needs_answers() {
             peer.probe(now);
         }
         self.update_standing(now, peer, others, shared);

@@ -89,6 +89,21 @@ fn new_leaders_whose_followers_are_full_send_nothing_until_these_have_space() {
 }
 
 #[test]
+fn a_region_that_stays_too_large_sends_nothing() {
+    let mut cluster = Cluster::with_stores_that_split(3, 900);
+    cluster.stores().into_iter().for_each(|id| cluster.store(id).raise_version(ClusterVersion::LATEST));
+    cluster.advance(millis(3_000));
+    cluster.grow_to_three_voters();
+    for key in ["a", "b", "c", "d"] {
+        assert_eq!(cluster.put(FIRST, key, &"1".repeat(300)), Ok(Outcome::Done));
+    }
+    cluster.sent.clear();
+    cluster.is_forgetful = true;
+    assert_eq!(idle_cost(&mut cluster), 0);
+    assert!(cluster.take_oversized().len() > 1, "it keeps asking for its split");
+}
+
+#[test]
 fn below_version_4_the_pauses_between_entries_to_a_full_store_grow() {
     let mut cluster = three_voters(ClusterVersion(3));
     cluster.set_free_bytes(THIRD, 0);
