@@ -51,11 +51,12 @@ impl Census {
         census
     }
 
-    /// Returns the replicas of a store that is down. Their logs may have grown between this census and the store's end.
+    /// Returns the replicas of a store that is down. They may have grown or ended between this census and the store's end.
     fn left_on(&self, world: &World, host: HostId) -> Option<Vec<Replica>> {
         let mut replicas = self.0.get(&host)?.clone();
         let (log, _) = world.disk(host).image(&mut |_| 0).open();
         let logs = BTreeMap::from_iter(log.raft_states_with_ends().unwrap_or_default());
+        replicas.retain(|it| logs.get(&it.region.id).is_none_or(|log| log.peer_id == it.peer_id));
         for replica in &mut replicas {
             replica.last =
                 logs.get(&replica.region.id).map_or(replica.last, |log| log.last.index.max(replica.last));

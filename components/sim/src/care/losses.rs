@@ -146,8 +146,7 @@ impl Losses {
 
     fn note_faults(&mut self, world: &World) {
         // Digests and reports pass through the placement leader, which may be on any store.
-        let is_faulty =
-            |host| !world.is_healthy(host) || world.hosts().any(|other| !world.are_connected(host, other));
+        let is_faulty = |host| !world.is_healthy(host) || world.has_faulty_link(host);
         let faulty = self.census.replicas().filter(|it| it.needs_snapshot || is_faulty(it.host));
         self.faulty_at.extend(faulty.map(|it| (it.region.id, world.now())));
         let is_full = |host: &HostId| {

@@ -14,6 +14,9 @@ use crate::{
 /// A leader that serves this long after a quarantine began knows of it.
 const QUARANTINE_KNOWN_AFTER: Duration = Duration::from_secs(1);
 
+/// The time for which a store that starts withholds its votes beside a silent one, which may know that its directory is outdated.
+const WITNESS_WAIT: Duration = Duration::from_secs(10);
+
 #[derive(Default)]
 pub(super) struct Majorities {
     quarantines: BTreeMap<PeerId, Quarantine>,
@@ -92,7 +95,10 @@ impl Majorities {
 
 /// Returns the largest groups of healthy machines in which all links work.
 fn connected_groups(world: &World) -> Vec<Vec<HostId>> {
-    let healthy: Vec<_> = world.hosts().filter(|host| world.is_healthy(*host)).collect();
+    let are_all_awake = world.hosts().all(|host| world.is_awake(host));
+    let may_vote =
+        |host| world.uptime(host) >= WITNESS_WAIT || (are_all_awake && !world.has_faulty_link(host));
+    let healthy: Vec<_> = world.hosts().filter(|host| world.is_healthy(*host) && may_vote(*host)).collect();
     let fits = |group: &[HostId], host| {
         group.iter().all(|other| *other != host && world.are_connected(host, *other))
     };

@@ -7,8 +7,8 @@ use std::time::Duration;
 use store::{RegionStatus, Store};
 use types::{PeerRole, RegionId};
 
+use super::majority::Majorities;
 use crate::{
-    care::Care,
     checks::{self, Violation},
     scene::Scene,
     status::is_leader,
@@ -29,6 +29,7 @@ const MESSAGES_PER_REPLICA: u64 = 2;
 
 /// The further ones for each follower of a leader in an operation. It must know who answers, so each heartbeat interval has a
 /// heartbeat and an empty probe, with their answers. Placement limits the operations of a store, whatever its number of regions.
+/// The same goes for a leader behind a broken link whose region has no healthy majority, and that stays to serve reads.
 const MESSAGES_PER_AWAITED_FOLLOWER: u64 = 40;
 
 /// The further ones for a replica without a leader, and the most such replicas of a store that count: they share one schedule.
@@ -59,9 +60,13 @@ pub(super) fn check(scene: &mut Scene) -> Result<(), Violation> {
 
 fn find_excess(Scene { world, care, .. }: &Scene, before: Counters) -> Option<String> {
     let (after, host_count) = (world.counters(), world.hosts().count() as u64);
-    let stores = || world.hosts().filter_map(|host| world.store(host));
-    let replica_count: u64 = stores().map(|store| store.regions().len() as u64).sum();
+    let stores = world.hosts().filter_map(|host| world.store(host));
+    let replica_count: u64 = stores.map(|store| store.regions().len() as u64).sum();
     let link_count = host_count * (host_count - 1);
+    let serving = Majorities::default().look(world, |_| None);
+    let is_waiting = |host, id| {
+        care.has_operation(id) || (world.has_faulty_link(host) && serving.iter().all(|it| it.id != id))
+    };
     let counts = [
         (
             "bytes of entries and snapshots",
@@ -71,7 +76,10 @@ fn find_excess(Scene { world, care, .. }: &Scene, before: Counters) -> Option<St
         (
             "messages about regions",
             after.region_messages - before.region_messages,
-            stores().map(|store| region_messages_max(store, care)).sum(),
+            world
+                .hosts()
+                .filter_map(|host| Some(region_messages_max(world.store(host)?, |id| is_waiting(host, id))))
+                .sum(),
         ),
         ("other messages", after.store_messages - before.store_messages, MESSAGES_PER_LINK * link_count),
     ];
@@ -81,12 +89,12 @@ fn find_excess(Scene { world, care, .. }: &Scene, before: Counters) -> Option<St
 }
 
 /// Returns the messages a second that the replicas of one store may cause.
-fn region_messages_max(store: &Store, care: &Care) -> u64 {
+fn region_messages_max(store: &Store, is_waiting: impl Fn(RegionId) -> bool) -> u64 {
     let replicas = store.regions();
     let with_keys = || replicas.iter().filter(|it| it.id != RegionId::PLACEMENT);
     let awaited_count = |leader: &RegionStatus| {
         let peers = &leader.region.as_ref()?.peers;
-        let waits = care.has_operation(leader.id) || peers.iter().any(|it| it.role != PeerRole::Voter);
+        let waits = is_waiting(leader.id) || peers.iter().any(|it| it.role != PeerRole::Voter);
         waits.then(|| peers.len() as u64 - 1)
     };
     MESSAGES_PER_REPLICA * replicas.len() as u64

@@ -117,6 +117,14 @@ impl World {
             && self.engines(id).is_some_and(|(_, kv)| kv.free_bytes() > AMPLE_BYTES / 2)
     }
 
+    pub(crate) fn uptime(&self, id: HostId) -> Duration {
+        self.now.since(self.hosts[id.0].started_at)
+    }
+
+    pub(crate) fn has_faulty_link(&self, id: HostId) -> bool {
+        self.hosts().any(|other| !self.are_connected(id, other))
+    }
+
     /// Returns whether the link between two machines carries all messages in both directions, perhaps with a delay.
     pub(crate) fn are_connected(&self, one: HostId, other: HostId) -> bool {
         let (one, other) = (Site::Host(one), Site::Host(other));

@@ -46,6 +46,7 @@ pub(crate) struct Host {
     pub(crate) open_calls: BTreeMap<CallId, Site>,
     /// The address book, which survives restarts.
     pub(crate) known_stores: Vec<StoreRecord>,
+    pub(crate) started_at: Moment,
     pub(crate) disk_health: DiskHealth,
     pub(crate) reads_hang_until: Moment,
     /// The machine whose address it has taken.
@@ -114,6 +115,7 @@ impl Host {
             pause_count: 0,
             open_calls: BTreeMap::new(),
             known_stores: Vec::new(),
+            started_at: Moment::default(),
             disk_health: DiskHealth::Good,
             reads_hang_until: Moment::ZERO,
             address_of: None,

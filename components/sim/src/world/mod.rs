@@ -629,7 +629,7 @@ impl World {
         match opened.map(birth).and_then(Process::start) {
             Ok((process, store_id)) => {
                 self.trace.line(self.now, format_args!("host {} starts store {store_id}", id.0));
-                host.store_id = Some(store_id);
+                (host.store_id, host.started_at) = (Some(store_id), self.now);
                 self.host_of.insert(store_id, id);
                 self.adopt(id, process);
                 Step::Started(id)
