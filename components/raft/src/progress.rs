@@ -274,7 +274,7 @@ impl Progress {
     /// Returns whether the peer accepts no entries, knows the commit of those that it has, and has answered the last message.
     pub(crate) fn is_idle_in_hold(&self, commit: Index) -> bool {
         self.is_held
-            && self.state == ProgressState::Replicate
+            && self.is_waiting()
             && self.commit_sent >= commit.min(self.match_index)
             && self.echo.sent_at >= self.sent_at
             && !self.wants_heartbeat

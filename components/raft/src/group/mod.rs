@@ -236,6 +236,7 @@ impl RaftGroup {
                 }
                 SnapshotOutcome::Failed => progress.on_snapshot_failed(),
             }
+            self.update_rest(now);
         }
     }
 

@@ -68,20 +68,19 @@ impl Operations {
 
     /// Returns whether any operation is under way. The region does not sleep until it is done.
     pub(crate) fn has_work(&self) -> bool {
-        self.needs_answers() || self.oversized.is_some()
-    }
-
-    /// Returns whether the leader has to know which followers answer. A region may stay too large for as long as a fault lasts.
-    pub(crate) fn needs_answers(&self) -> bool {
-        self.is_removed
-            || self.change.is_some()
-            || self.merge.is_some()
-            || self.waiting_merge.is_some()
+        self.needs_answers()
+            || self.is_removed
             || self.closing.is_some()
             || self.proposed.is_some()
             || self.reached.is_some()
+            || self.oversized.is_some()
             || self.received.is_some()
             || self.installing.is_some()
+    }
+
+    /// Returns whether the leader has to know which followers answer. A split does not, and may wait for as long as a fault lasts.
+    pub(crate) fn needs_answers(&self) -> bool {
+        self.change.is_some() || self.merge.is_some() || self.waiting_merge.is_some()
     }
 
     /// Returns the time at which the next step is due without mail.
