@@ -6,7 +6,7 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use types::{KeyRange, PeerId, PeerIdentity, PeerRole, Reason, Region, RegionId};
+use types::{KeyRange, PeerId, PeerIdentity, PeerRole, Region, RegionId};
 
 use super::{
     census::{Census, Replica, share_keys},
@@ -149,10 +149,9 @@ impl Losses {
         let is_faulty = |host| !world.is_healthy(host) || world.has_faulty_link(host);
         let faulty = self.census.replicas().filter(|it| it.needs_snapshot || is_faulty(it.host));
         self.faulty_at.extend(faulty.map(|it| (it.region.id, world.now())));
-        let is_full = |host: &HostId| {
-            world.store(*host).is_some_and(|it| it.condition().unfitness.has(Reason::DiskFull))
-        };
-        self.full_at.extend(world.hosts().filter(is_full).map(|host| (host, world.now())));
+        // A small disk may fill, and be freed by a truncation, between two looks.
+        self.full_at
+            .extend(world.hosts().filter(|host| world.has_small_disk(*host)).map(|host| (host, world.now())));
     }
 
     /// Checks that a replica is in quarantine only if its keys were corrupt on its store, or it has to absorb such keys.

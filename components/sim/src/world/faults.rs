@@ -114,7 +114,11 @@ impl World {
             && !self.is_on_image(id)
             && !matches!(host.disk_health, DiskHealth::Slow(_))
             && host.reads_hang_until <= self.now
-            && self.engines(id).is_some_and(|(_, kv)| kv.free_bytes() > AMPLE_BYTES / 2)
+            && !self.has_small_disk(id)
+    }
+
+    pub(crate) fn has_small_disk(&self, id: HostId) -> bool {
+        self.engines(id).is_some_and(|(_, kv)| kv.free_bytes() <= AMPLE_BYTES / 2)
     }
 
     pub(crate) fn uptime(&self, id: HostId) -> Duration {
