@@ -107,10 +107,14 @@ impl Peer {
     /// Returns whether the other voters may be able to serve. If they cannot, a leader that stays still serves reads. Their fitness
     /// to lead does not matter, because any leader that commits is better than this one.
     fn is_replaceable(&self, others: &OtherStores) -> bool {
-        let (followers, configuration) = (self.group.status().peers, self.group.configuration());
+        let (followers, changes) = (self.group.status().peers, self.group.configurations());
         let may_write = |id: PeerId| followers.iter().any(|it| it.id == id && self.may_write(it, others));
-        quorum::joint(configuration, may_write)
-            && configuration.voters.iter().any(|id| may_write(*id) && !self.is_in_quarantine(*id))
+        // An uncommitted configuration may be among the entries that reach no follower.
+        let committed = changes.iter().rposition(|(index, _)| *index <= self.group.commit_index());
+        changes[committed.unwrap_or(0)..].iter().map(|(_, change)| change.configuration()).any(|it| {
+            quorum::joint(&it, may_write)
+                && it.voters.iter().any(|id| may_write(*id) && !self.is_in_quarantine(*id))
+        })
     }
 
     /// Returns whether a follower may accept the entries of another leader. One that is cut off from here may well reach the others.

@@ -3,7 +3,7 @@
 use store::Reason;
 
 use super::*;
-use crate::cluster::led_on;
+use crate::cluster::{led_on, to_peers};
 
 const STEPS_DOWN_WITHIN_MS: u64 = 5_000;
 const MTU: usize = 1_400;
@@ -52,6 +52,17 @@ fn a_leader_steps_down_if_one_link_is_stuck_and_the_other_is_cut() {
     let mut cluster = fortified();
     cut_both_ways(&mut cluster, FIRST, THIRD);
     drop_large(&mut cluster, MTU, |from, _| from == FIRST);
+    successor(&mut cluster);
+}
+
+#[test]
+fn a_stuck_leader_steps_down_although_its_uncommitted_configuration_needs_it() {
+    let mut cluster = fortified();
+    cluster.lose(|from, _, message| from == FIRST && entry_bytes(message) > 0);
+    let (goal, last_index) = (cluster.region(FIRST).peers[..2].to_vec(), cluster.last_index(FIRST));
+    assert_eq!(cluster.admin(FIRST, to_peers(goal, 9)), Ok(()));
+    cluster.advance(millis(500));
+    assert!(cluster.last_index(FIRST) > last_index, "it has entered the joint configuration");
     successor(&mut cluster);
 }
 
