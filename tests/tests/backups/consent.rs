@@ -41,7 +41,7 @@ async fn a_restore_names_both_clusters_and_the_keys_that_go_and_come() -> Result
     ensure!(
         at_terminal(&target, &by_none, "y\nn\n", 5)
             .await?
-            .contains("Once more: this replaces 100 keys by none")
+            .contains("Confirm again: this replaces 100 keys with nothing")
     );
     assert_eq!(sum(&target).await?.total_pairs, 873);
     ensure!(

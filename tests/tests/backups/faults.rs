@@ -111,7 +111,7 @@ async fn damaged_objects_are_named_and_never_restored() -> Result<()> {
         serde_json::from_str(&alone(&format!("backup verify {repository} -o json"), 1).await?.output)?;
     let damage = verdict["damage"].as_array().context("a list")?;
     assert_eq!(damage.len(), 3);
-    for ((found, path), cause) in damage.iter().zip(harmed).zip(["missing", "cut", "changed"]) {
+    for ((found, path), cause) in damage.iter().zip(harmed).zip(["missing", "truncated", "changed"]) {
         ensure!(
             path.ends_with(found["object"].as_str().context("a name")?)
                 && found["cause"].to_string().contains(cause),

@@ -53,7 +53,7 @@ async fn reads_that_find_nothing_fail_a_run_and_a_report_has_the_real_regions_an
     );
     check_costs(&report, &[])?;
     let other = run("put --system etcd", 2).await?;
-    assert!(other.as_str().is_some_and(|error| error.contains("say --system sheaf")), "{other}");
+    assert!(other.as_str().is_some_and(|error| error.contains("pass --system sheaf")), "{other}");
     Ok(())
 }
 
