@@ -189,7 +189,7 @@ impl Store {
                 continue;
             }
             match message {
-                StoreMessage::Raft(envelope) if !part.allows(&envelope.message.body) => {}
+                message if !part.allows(&message) => {}
                 StoreMessage::Raft(envelope) => envelopes.extend(self.take_in(envelope)),
                 StoreMessage::Heartbeat(heartbeat) => {
                     router.liveness.send(LivenessMail::Heartbeat { from, heartbeat })

@@ -4,7 +4,7 @@
 //! - Each synced batch of the log writer holds the next [`SyncMark`]. Its acknowledgements carry the mark, and so do heartbeats.
 //! - Each store remembers the last mark of every other one, and returns it with its heartbeats.
 //! - A store that lacks a returned mark ends, and its directory never opens again.
-//! - A store that starts takes no message of Raft until its witnesses have spoken, are known to be down, or have had time to.
+//! - A store that starts takes no Raft message or snapshot until its witnesses have spoken, are known to be down, or have had time to.
 //! - If it votes without one of them, it says so until that one has spoken.
 //! - It tells a witness no new mark before it has checked the old one.
 
@@ -70,13 +70,14 @@ pub(crate) enum Part {
 }
 
 impl Part {
-    pub(crate) fn allows(self, body: &MessageBody) -> bool {
+    pub(crate) fn allows(self, message: &StoreMessage) -> bool {
         match self {
-            Part::None => false,
-            Part::Follower => !matches!(
-                body,
+            // A peer acknowledges a snapshot as it does entries.
+            Part::None => !matches!(message, StoreMessage::Raft(_) | StoreMessage::Snapshot(_)),
+            Part::Follower => !matches!(message, StoreMessage::Raft(envelope) if matches!(
+                envelope.message.body,
                 MessageBody::VoteRequest { .. } | MessageBody::VoteResponse { .. } | MessageBody::TimeoutNow
-            ),
+            )),
             Part::Full => true,
         }
     }

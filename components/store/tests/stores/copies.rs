@@ -260,3 +260,21 @@ fn a_replica_that_has_found_itself_corrupt_keeps_the_log_for_a_follower() {
     cluster.advance(WHILE);
     assert!(keeps_log(&mut cluster, "z"));
 }
+
+#[test]
+fn a_store_takes_no_snapshot_while_it_waits_for_a_witness() {
+    let mut cluster = three_voters(ClusterVersion::LATEST);
+    cluster.cut(THIRD);
+    assert!(!keeps_log(&mut cluster, "z"));
+    cluster.lose(|_, _, message| matches!(message, StoreMessage::Snapshot(_)));
+    cluster.heal(THIRD);
+    cluster.advance(Duration::from_secs(1));
+    cluster.sent.clear();
+    cluster.cut_link(SECOND, THIRD);
+    cluster.restart(THIRD);
+    cluster.lose_nothing();
+    cluster.advance(Duration::from_millis(2_900));
+    assert_eq!(cluster.stored(THIRD, "z"), None);
+    cluster.advance(3 * WHILE);
+    assert_eq!(cluster.stored(THIRD, "z"), cluster.stored(FIRST, "z"));
+}
