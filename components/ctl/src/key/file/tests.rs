@@ -119,7 +119,7 @@ fn a_flaw_is_named_with_its_line() {
     let cases: [(&[u8], u64, &str); 19] = [
         (b"\xff\xfek\0e", 1, "inside a character"),
         (b"My keys\na,b\n", 1, "no header"),
-        (b"\r\n\r\nkey,value,tll\r\n", 3, "\"tll\" is none of"),
+        (b"\r\n\r\nkey,value,tll\r\n", 3, "\"tll\" is not one of"),
         (b"key,value,Key\n", 1, "key twice"),
         (b"key,value\r\n\r\na,\"1\r\n2\"\r\nb,1,5\r\n", 5, "cell 3 has no name"),
         (b"key,value\na\n", 2, "there is no value"),
