@@ -86,9 +86,8 @@ async fn answer(context: &Context, args: &Args) -> Result<Answer> {
             names_placement
                 .then_some("Region 1 holds placement's metadata. `sheaf region list` does not show it."),
         )
-        .foot((!args.audit).then_some(
-            "A store forgets its events when it restarts. To see what needs attention now: sheaf check",
-        ))
+        .foot((!args.audit).then_some("A store forgets its events when it restarts."))
+        .foot((!args.audit).then_some("To see what needs attention now: sheaf check"))
         .lacking(
             is_partial.then(|| {
                 format!("The events of {} are missing: sheaf status", units::stores(&silent_store_ids))

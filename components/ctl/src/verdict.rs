@@ -91,9 +91,8 @@ fn outage(status: &ClusterStatusResponse) -> Option<Judgement> {
     if lost > 0 {
         let text = format!(
             "{} can be neither read nor written. Most of their replicas are on stores that are down.\n\
-             Start these stores with the data directories that they had. Erase nothing: their disks may hold the only \
-             replicas.\n\
-             {RECOVERY}",
+             Start these stores with the data directories that they had. \
+             Erase nothing: their disks may hold the only replicas.\n{RECOVERY}",
             regions(lost)
         );
         return found("no-majority", lost, text, "sheaf region list --problem no-majority");
