@@ -218,7 +218,9 @@ impl Progress {
         let interval = behaviour.heartbeat_interval;
         let due = match self.fortification {
             Fortification::Unavailable if is_quiet => Instant::MAX,
-            Fortification::Given if is_quiet && self.state == ProgressState::Replicate => {
+            Fortification::Given
+                if is_quiet && (self.state == ProgressState::Replicate || self.is_resting()) =>
+            {
                 let wait = (interval * ANSWER_WAIT_HEARTBEATS).min(behaviour.election_timeout / 2);
                 (self.heard_at + wait).max(self.heartbeat_at + interval)
             }

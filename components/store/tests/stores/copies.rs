@@ -201,7 +201,7 @@ fn in_a_dispute_a_follower_catches_up_by_the_log() {
 }
 
 /// Writes enough to truncate a region's log. Returns whether the first store has kept all of it.
-fn keeps_log(cluster: &mut Cluster, key: &str) -> bool {
+pub(crate) fn keeps_log(cluster: &mut Cluster, key: &str) -> bool {
     let region_id = cluster.find_region(FIRST, key).expect("it has the key");
     let last_index = cluster.status(FIRST, region_id).expect("it has a peer").last.index;
     for _ in 0..300 {

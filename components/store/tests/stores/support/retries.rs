@@ -104,6 +104,22 @@ fn a_region_that_stays_too_large_sends_nothing() {
 }
 
 #[test]
+fn a_full_store_that_needs_a_snapshot_gets_no_message_even_as_the_only_follower() {
+    let mut cluster = fortified();
+    cluster.cut(THIRD);
+    assert!(!crate::copies::keeps_log(&mut cluster, "z"));
+    cluster.is_forgetful = true;
+    cluster.set_free_bytes(THIRD, 0);
+    cluster.heal(THIRD);
+    assert_eq!(idle_cost(&mut cluster), 0);
+    cluster.kill(SECOND);
+    assert_eq!(idle_cost(&mut cluster), 0);
+    cluster.set_free_bytes(THIRD, u64::MAX);
+    cluster.advance(millis(5_000));
+    assert_eq!(cluster.put(FIRST, "a", "3"), Ok(Outcome::Done));
+}
+
+#[test]
 fn below_version_4_the_pauses_between_entries_to_a_full_store_grow() {
     let mut cluster = three_voters(ClusterVersion(3));
     cluster.set_free_bytes(THIRD, 0);
