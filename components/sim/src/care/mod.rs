@@ -86,7 +86,10 @@ impl Care {
             damage::write_idle_key(world, &regions[self.look_count % regions.len()]);
             world.take_images();
         }
-        if let Some((host, _)) = world.leader_of(RegionId::PLACEMENT) {
+        // Stores retry the calls that placement cannot answer, which would count as their own traffic.
+        if let Some((host, status)) = world.leader_of(RegionId::PLACEMENT)
+            && (status.commit_index == status.last.index || !world.network().are_clients_cut_off)
+        {
             let scan = world.has_had_wrong_value.then(|| ScanRegions::of(KeyRange::ALL).into());
             let calls = scan.into_iter().chain([ListOperations { region_id: None }.into()]);
             self.calls =

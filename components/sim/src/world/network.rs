@@ -69,7 +69,7 @@ pub struct Network {
     rng: Rng,
     rates: Rates,
     is_calm: bool,
-    are_clients_cut_off: bool,
+    pub(crate) are_clients_cut_off: bool,
     cuts: BTreeSet<(Site, Site)>,
     /// The delay that a link adds to every batch.
     slow: BTreeMap<(Site, Site), Duration>,
