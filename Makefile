@@ -8,11 +8,21 @@ MIXED    := --manifest-path tests/raft_mixed/Cargo.toml --target-dir $(TARGET)/m
 RELEASED := --manifest-path tests/released/client/Cargo.toml
 PREFIX   ?= /usr/local
 PROFILE  ?= release
+# The commit from which your changes count.
+BASE     ?= $(shell git rev-parse --verify --quiet origin/main || echo HEAD)
 SHEAF     = $(abspath $(TARGET))/$(PROFILE)/sheaf
 
-.PHONY: demo build setup install release test test-full lint compile unit mixed processes process-test clients \
-        s3 console deployments ext4 tikv juicefs upgrade seeds scale model mutants fuzz deny power-loss \
+.PHONY: help check demo build setup install release test test-full lint lint-scripts lint-commits compile unit mixed \
+        processes process-test clients s3 console deployments ext4 tikv juicefs upgrade seeds scale model mutants fuzz deny power-loss \
         measure soak bench bench-curve bench-large bench-alone bench-raft
+
+help:                         ## this list
+	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "make %-13s %s\n", $$1, $$2 }' Makefile
+
+check: lint-commits           ## the everyday command: format, layout, and Clippy and tests of the changed crates (or CRATES="store kv")
+	cargo fmt --all --check
+	cargo --quiet tidy
+	scripts/check.sh $(BASE) $(CRATES)
 
 # `sheaf version` prints it.
 demo build: export BUILD_COMMIT = $(shell git describe --always --dirty 2>/dev/null)
@@ -59,6 +69,15 @@ lint:                         ## format, clippy, documentation, and a program th
 	cargo clippy --quiet $(MIXED) --all-features --all-targets -- -D warnings
 	cargo clippy --quiet $(RELEASED) --target-dir $(TARGET)/released/client -- -D warnings
 	RUSTDOCFLAGS="-D warnings" cargo doc --quiet --no-deps $(ALL)
+
+lint-scripts: needs-lint-scripts ## every shell script, the workflows, and the manual's examples
+	git ls-files '*.sh' .ci/run | xargs scripts/tool.sh shellcheck
+	scripts/tool.sh actionlint
+	scripts/examples.sh lint $(TARGET)/clients/examples
+
+lint-commits:                 ## the subjects of the commits since BASE
+	@subjects=$$(git log --no-merges --format=%s $(BASE)..) && if echo "$$subjects" | grep -E '.{73}'; then \
+	    echo "error: these subjects have more than 72 characters" >&2; exit 1; fi
 
 compile:                      ## the binary and the tests, in the dev profile
 	cargo test --quiet $(ALL) --no-run --tests
@@ -131,7 +150,7 @@ seeds: compile                ## a hundred seeds of the simulator that no run ha
 	$(TARGET)/debug/sim --seeds $(FIRST_SEED)..$$(($(FIRST_SEED) + 100))
 
 deny: needs-deny              ## advisories, licences and sources of all dependencies
-	cargo deny --all-features check
+	scripts/tool.sh cargo-deny --all-features check $(CHECKS)
 
 model:                        ## the Raft core in 28 million states
 	RAFT_MODEL_STATES=30000000 cargo test --release -p raft --lib model -- --nocapture

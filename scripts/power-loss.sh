@@ -10,7 +10,7 @@ work=$(mktemp -d)
 mkdir "$work/disk"
 
 stop() {
-    kill -KILL $(jobs -p) 2>/dev/null || true
+    jobs -p | xargs -r kill -KILL 2>/dev/null || true
     wait 2>/dev/null
     umount --quiet "$work/disk" || true
 }
@@ -23,7 +23,7 @@ start() {
     "$sheaf" start --single --addr $address --data-dir "$work/disk/store" >"$work/log" 2>&1 &
     deadline=$((SECONDS + 60))
     until grep -q "$1" "$work/log"; do
-        kill -0 $! 2>/dev/null && ((SECONDS < deadline)) || { cat "$work/log" >&2; exit 1; }
+        if ! kill -0 $! 2>/dev/null || ((SECONDS >= deadline)); then cat "$work/log" >&2; exit 1; fi
         sleep 0.05
     done
 }

@@ -60,7 +60,8 @@ needs_of() {
             has "$profdata" || others+=("llvm-profdata, from \`rustup component add llvm-tools\`")
         fi
         ;;
-    deny) has cargo-deny || others+=(cargo-deny) ;;
+    deny) need_conda cargo-deny ;;
+    lint-scripts) needs_of examples && need_conda shellcheck actionlint ;;
     esac
 }
 

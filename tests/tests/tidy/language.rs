@@ -1,8 +1,6 @@
-//! Plain English in comments, texts and commits, as far as a pattern can check it.
+//! Plain English in comments and texts, as far as a pattern can check it.
 
-use std::process::Command;
-
-use crate::{assert_none, files, read, relative, root, sources::sources};
+use crate::{assert_none, files, read, relative, sources::sources};
 
 /// Words with which no doc comment begins. On a type it begins with a noun ("The result of ..."), on a function with a
 /// verb ("Returns ...").
@@ -55,12 +53,6 @@ const DIARY_PHRASES: &[&str] = &[
 const FORMAT_COMMITS: &[&str] = &["6edfa72", "7a8f4d8", "deeb81f4", "69cde7af"];
 const FORMAT_PAGES: &[&str] =
     &["docs/manual/upgrade.md", "docs/internals/disk-format.md", "CONTRIBUTING.md", "CHANGELOG.md"];
-
-/// The longest subject of a commit that logs and reviews show whole.
-const SUBJECT_LEN_MAX: usize = 72;
-
-/// Commits that are checked. Older ones cannot change any more.
-const COMMITS_CHECKED: &str = "50";
 
 /// Returns the text of a line of a doc comment. In a `.proto` file every comment is one.
 fn doc_text<'a>(name: &str, line: &'a str) -> Option<&'a str> {
@@ -137,20 +129,6 @@ fn pages_tell_no_history() {
         violations.extend(commits.map(|commit| format!("{name}: commit {commit}")));
     }
     assert_none("history in pages", &violations);
-}
-
-#[test]
-fn subjects_of_commits_are_short() {
-    let log = Command::new("git")
-        .args(["log", "--no-merges", "--format=%s", "-n", COMMITS_CHECKED])
-        .current_dir(root())
-        .output();
-    // Sources from an archive have no history.
-    let Some(log) = log.ok().filter(|log| log.status.success()) else { return };
-    let subjects = String::from_utf8_lossy(&log.stdout);
-    let is_long = |subject: &&str| subject.chars().count() > SUBJECT_LEN_MAX;
-    let violations: Vec<_> = subjects.lines().filter(is_long).map(str::to_owned).collect();
-    assert_none(&format!("subjects of commits with more than {SUBJECT_LEN_MAX} characters"), &violations);
 }
 
 /// Words that a message does not use, each with the usual term.
