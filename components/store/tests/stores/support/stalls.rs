@@ -62,7 +62,7 @@ fn a_stuck_leader_steps_down_although_its_uncommitted_configuration_needs_it() {
     let (goal, last_index) = (cluster.region(FIRST).peers[..2].to_vec(), cluster.last_index(FIRST));
     assert_eq!(cluster.admin(FIRST, to_peers(goal, 9)), Ok(()));
     cluster.advance(millis(500));
-    assert!(cluster.last_index(FIRST) > last_index, "it has entered the joint configuration");
+    assert!(status(&cluster, FIRST).last.index > last_index, "it has entered the joint configuration");
     successor(&mut cluster);
 }
 
