@@ -1,7 +1,7 @@
 //! The thread that gives the space of deleted data back (decision 0044).
 //!
 //! RocksDB compacts only when levels outgrow their sizes, so an idle database keeps what was deleted. This thread passes over
-//! the keys every few seconds, and compacts each [piece](pieces) of which enough is dead. It judges by an account of the [dead
+//! the keys every few seconds, and compacts each [piece](pieces) that is [due](choice). It judges by an account of the [dead
 //! bytes](dead), which survives a restart. Meanwhile it steers the collection of [blob files](blobs). On a device without
 //! room for an ordinary compaction it does both in [small steps](steps).
 //!
@@ -15,6 +15,7 @@
 #![allow(clippy::cast_precision_loss, reason = "shares of dead data are estimates")]
 
 mod blobs;
+mod choice;
 mod dead;
 mod pieces;
 mod sample;
@@ -30,13 +31,13 @@ use std::{
 
 use engine::{DiskAction, Error, KvStats, Pace, Reclaim, Result};
 use parking_lot::{Condvar, Mutex};
-use rocksdb::{BottommostLevelCompaction, CompactOptions, Range, properties};
+use rocksdb::{BottommostLevelCompaction, CompactOptions, properties};
 
 pub(super) use self::dead::DeadBytes;
 use self::{
     blobs::{Collection, Collector},
+    choice::Scope,
     pieces::Piece,
-    sample::Dead,
 };
 use super::{
     Database,
@@ -47,26 +48,13 @@ use super::{
 use crate::{
     Options,
     error::{self, Health},
-    files,
     rocks::Db,
 };
 
 const PASS_INTERVAL: Duration = Duration::from_secs(5);
-/// The dead share from which a piece is compacted. So each dead byte costs at most three that are rewritten ...
-const DEAD_SHARE: f64 = 0.25;
-/// ... or fifteen, on a full disk or an idle store.
-const DEAD_SHARE_URGENT: f64 = 0.0625;
-/// The least dead bytes that are worth a flush or a pass.
-const DEAD_BYTES_MIN: f64 = 1_048_576.0;
-/// While RocksDB's compactions are off, the top levels may take this share of the free space. Their merge needs room for all of it.
-const TOP_SHARE_MAX: f64 = 1.0 / 3.0;
 /// A store is idle if it needs longer than this to write these bytes. RocksDB's own compactions are then hours apart.
 const IDLE_TIME: Duration = Duration::from_secs(30);
 const IDLE_BYTES: u64 = 1 << 20;
-/// The least time between two full passes, and the bytes of tables that add a second to it ...
-const FULL_PASS_PACE: (Duration, u64) = (Duration::from_secs(60), 128 << 10);
-/// ... and those on a full disk.
-const FULL_PASS_PACE_URGENT: (Duration, u64) = (Duration::from_secs(5), 16 << 20);
 /// The interval at which a wait measures the samples, so that few reads are left for a flush or a writer.
 const MEASURE_INTERVAL: Duration = Duration::from_secs(1);
 /// The longest wait for the snapshots that still show deleted data. Reads release theirs in 30 s.
@@ -87,15 +75,6 @@ enum Effort {
     Idle,
     Urgent,
     All,
-}
-
-/// The pieces that a pass compacts, beside those whose estimates are worth it.
-#[derive(Clone, Copy)]
-struct Scope {
-    /// All that may hold dead data.
-    is_full: bool,
-    /// Those with enough bytes in deleted ranges.
-    has_ranges: bool,
 }
 
 /// The parts that the thread shares with the engine.
@@ -211,15 +190,6 @@ impl Work {
         }
     }
 
-    fn is_full_pass_due(&self, effort: Effort, since_last: Duration) -> bool {
-        let db = &self.database.db;
-        let (time, bytes) = if effort == Effort::Urgent { FULL_PASS_PACE_URGENT } else { FULL_PASS_PACE };
-        let table_bytes = db.property(properties::LIVE_SST_FILES_SIZE);
-        self.intake.dead.may_miss.load(Relaxed)
-            && files::blob_bytes(db) as f64 >= DEAD_BYTES_MIN.max(table_bytes as f64)
-            && since_last >= time + Duration::from_secs(table_bytes / bytes)
-    }
-
     /// Compacts the pieces that are worth it, from the first key to the last. Returns whether nothing has hindered it.
     fn pass(&self, effort: Effort, is_full: bool) -> bool {
         let (db, dead) = (&self.database.db, &self.intake.dead);
@@ -256,53 +226,6 @@ impl Work {
             }
         }
         false
-    }
-
-    /// Returns whether the writes in memory hide enough.
-    fn is_flush_due(&self, effort: Effort) -> bool {
-        let db = &self.database.db;
-        let size_bytes = db.property(properties::LIVE_SST_FILES_SIZE) as f64 * blob_factor(db);
-        let dead_bytes = effort.bytes_of(self.intake.dead.unflushed()) as f64;
-        dead_bytes >= DEAD_BYTES_MIN && effort.is_worth(dead_bytes, size_bytes)
-    }
-
-    /// Returns the pieces that end behind `from`, and the bytes of the top levels.
-    fn pieces_behind(&self, from: &[u8], effort: Effort) -> (Vec<Piece>, u64) {
-        let (db, flushed) = (&self.database.db, self.intake.flushed_sequence.load(Relaxed));
-        let tables = tables::list(db).or_else(|| tables::list(db));
-        let Some(tables) = tables.filter(|_| self.health.check().is_ok()) else { return (Vec::new(), 0) };
-        let hidden = self.intake.dead.hidden_by(&tables, flushed, oldest_snapshot(db));
-        let base_level = files::base_level(db);
-        let mut pieces =
-            pieces::divide(&tables, hidden.into_iter().map(|dead| effort.bytes_of(dead)), base_level);
-        pieces.retain(|piece| piece.span.end.as_slice() > from);
-        let top = tables.iter().filter(|table| pieces::is_on_top(table, base_level));
-        (pieces, top.map(|table| table.size_bytes).sum())
-    }
-
-    /// Returns the pieces that end behind `from` and call for a compaction.
-    fn find_due(&self, from: &[u8], effort: Effort, scope: Scope) -> Vec<Piece> {
-        let Database { db, files, .. } = &*self.database;
-        let (mut pieces, top_bytes) = self.pieces_behind(from, effort);
-        let ranges = if scope.has_ranges { self.intake.dead.ranges.lock().clone() } else { Spans::default() };
-        let is_top_heavy =
-            top_bytes as f64 > TOP_SHARE_MAX * files.spare_bytes(db) as f64 && !files.allow_compactions(db);
-        let (factor, owed) = (blob_factor(db), self.owed.lock().clone());
-        for piece in &mut pieces {
-            piece.dead_bytes += covered_share(db, piece, &ranges) * piece.size_bytes * factor;
-        }
-        let is_worth = |piece: &Piece| effort.is_worth(piece.dead_bytes, piece.size_bytes * factor);
-        // The minimum holds for the sum, because every single piece may be smaller.
-        let gain_bytes: f64 =
-            pieces.iter().filter(|piece| is_worth(piece)).map(|piece| piece.dead_bytes).sum();
-        let is_enough = gain_bytes >= DEAD_BYTES_MIN || effort == Effort::All;
-        pieces.retain(|piece| {
-            let is_owed = owed.overlapping(&piece.span.start, &piece.span.end).next().is_some();
-            (is_enough && is_worth(piece))
-                || ((scope.is_full || is_owed) && piece.may_hold_dead)
-                || (is_top_heavy && piece.is_below_top)
-        });
-        pieces
     }
 
     /// Runs a compaction. A later pass repeats one that has met a temporary limit; any other failure is reported.
@@ -420,41 +343,7 @@ impl Work {
     }
 }
 
-impl Effort {
-    fn bytes_of(self, dead: Dead) -> u64 {
-        if self == Effort::Usual { dead.unmatched_bytes } else { dead.all_bytes }
-    }
-
-    fn is_worth(self, dead_bytes: f64, size_bytes: f64) -> bool {
-        match self {
-            Effort::Usual => dead_bytes >= DEAD_SHARE * size_bytes,
-            Effort::Idle | Effort::Urgent => dead_bytes >= DEAD_SHARE_URGENT * size_bytes,
-            Effort::All => dead_bytes > 0.0,
-        }
-    }
-}
-
 /// Returns the sequence number of the oldest snapshot, or the greatest one if there is none.
 fn oldest_snapshot(db: &Db) -> u64 {
     Some(db.property("rocksdb.oldest-snapshot-sequence")).filter(|it| *it > 0).unwrap_or(u64::MAX)
-}
-
-/// Returns the bytes of all files for each byte of the tables.
-fn blob_factor(db: &Db) -> f64 {
-    1.0 + files::blob_bytes(db) as f64 / db.property(properties::LIVE_SST_FILES_SIZE).max(1) as f64
-}
-
-/// Returns the share of a piece's bytes that lie in deleted ranges.
-fn covered_share(db: &Db, Piece { span, .. }: &Piece, ranges: &Spans) -> f64 {
-    let overlapping = ranges.overlapping(&span.start, &span.end);
-    let mut asked: Vec<_> = overlapping
-        .map(|range| Range::new((&range.start).max(&span.start), (&range.end).min(&span.end)))
-        .collect();
-    if asked.is_empty() {
-        return 0.0;
-    }
-    asked.push(Range::new(&span.start, &span.end));
-    let mut sizes = db.approximate_sizes(&asked);
-    let whole_bytes = sizes.pop().unwrap_or(0);
-    sizes.iter().sum::<u64>() as f64 / whole_bytes.max(1) as f64
 }
