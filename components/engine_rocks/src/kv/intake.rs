@@ -51,6 +51,8 @@ pub(super) struct Intake {
     empty: Mutex<EmptyRanges>,
     reports: Sender<Option<Probe>>,
     pub(super) dead: DeadBytes,
+    /// The bytes of the keys and values of all batches so far.
+    pub(super) written_bytes: AtomicU64,
     /// A sequence number up to which all writes are in tables.
     pub(super) flushed_sequence: AtomicU64,
 }
@@ -89,6 +91,7 @@ impl Intake {
             Writer { inserter: Inserter::start(Arc::clone(&database))?, closed: Vec::new(), unseen_bytes: 0 };
         Ok(Intake {
             dead: DeadBytes::load(database.db.path(), &database.db),
+            written_bytes: 0.into(),
             flushed_sequence: database.db.latest_sequence_number().into(),
             database,
             health,
@@ -104,12 +107,14 @@ impl Intake {
         let mut writer = self.writer.lock();
         self.health.check()?;
         self.empty.lock().before_write(batch);
-        if !deletes_range(batch) {
-            return self.insert(batch, &mut writer);
+        if deletes_range(batch) {
+            let narrowed = range_deletion::narrow(batch, &self.snapshot());
+            self.insert(&narrowed, &mut writer)?;
+            self.empty.lock().after_write(batch);
+        } else {
+            self.insert(batch, &mut writer)?;
         }
-        let narrowed = range_deletion::narrow(batch, &self.snapshot());
-        self.insert(&narrowed, &mut writer)?;
-        self.empty.lock().after_write(batch);
+        self.written_bytes.fetch_add(batch.size_bytes() as u64, Ordering::Relaxed);
         Ok(())
     }
 

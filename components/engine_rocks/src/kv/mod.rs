@@ -61,8 +61,7 @@ pub struct RocksKv {
     _prober: Prober,
     /// Zero: no value goes to a blob file.
     blob_bytes_min: u64,
-    /// Bytes of keys and values written so far, and at the start of the last finished flush.
-    written_bytes: AtomicU64,
+    /// Bytes of keys and values that were written before the last finished flush began.
     flushed_bytes: AtomicU64,
 }
 
@@ -112,7 +111,6 @@ impl RocksKv {
             intake,
             throttle,
             blob_bytes_min: options.blob_bytes_min,
-            written_bytes: AtomicU64::new(0),
             flushed_bytes: AtomicU64::new(0),
         })
     }
@@ -170,9 +168,7 @@ impl RocksKv {
 
 impl KvEngine for RocksKv {
     fn write(&self, batch: &KvBatch) -> Result<()> {
-        self.throttle.pace(&self.database.db, batch.size_bytes(), || self.intake.write(batch))?;
-        self.written_bytes.fetch_add(batch.size_bytes() as u64, Ordering::Relaxed);
-        Ok(())
+        self.throttle.pace(&self.database.db, batch.size_bytes(), || self.intake.write(batch))
     }
 
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>> {
@@ -199,7 +195,7 @@ impl KvEngine for RocksKv {
     }
 
     fn flush(&self) -> Result<()> {
-        let written_bytes = self.written_bytes.load(Ordering::Relaxed);
+        let written_bytes = self.intake.written_bytes.load(Ordering::Relaxed);
         self.database.files.note_flushed(self.intake.flush()?);
         self.flushed_bytes.fetch_max(written_bytes, Ordering::Relaxed);
         Ok(())
@@ -207,7 +203,7 @@ impl KvEngine for RocksKv {
 
     fn unflushed_bytes(&self) -> u64 {
         let flushed_bytes = self.flushed_bytes.load(Ordering::Relaxed);
-        self.written_bytes.load(Ordering::Relaxed).saturating_sub(flushed_bytes)
+        self.intake.written_bytes.load(Ordering::Relaxed).saturating_sub(flushed_bytes)
     }
 
     fn flush_room_bytes(&self) -> u64 {

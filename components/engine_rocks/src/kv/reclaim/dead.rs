@@ -34,8 +34,6 @@ pub(in crate::kv) struct DeadBytes {
     folder: PathBuf,
     /// The size from which values go to blob files.
     pub(in crate::kv) blob_bytes_min: AtomicU64,
-    /// The bytes of all writes so far.
-    pub(super) written_bytes: AtomicU64,
     /// The deleted ranges that no compaction has followed.
     pub(super) ranges: Mutex<Spans>,
     /// The sequence number of the last of them.
@@ -74,7 +72,6 @@ impl DeadBytes {
         DeadBytes {
             folder: folder.to_owned(),
             blob_bytes_min: u64::MAX.into(),
-            written_bytes: 0.into(),
             ranges: Mutex::new(ranges),
             ranges_sequence: sequence.into(),
             may_miss: true.into(),
@@ -86,7 +83,6 @@ impl DeadBytes {
     }
 
     pub(in crate::kv) fn note(&self, batch: &KvBatch, db: &Db) {
-        self.written_bytes.fetch_add(batch.size_bytes() as u64, Relaxed);
         let [puts, deletions] = &mut *self.samples.lock();
         for op in batch.ops() {
             match op {
@@ -158,8 +154,7 @@ impl DeadBytes {
 
     /// Forgets the writes up to a sequence number in keys that a compaction has brought to the last level.
     pub(super) fn forget(&self, span: &Span, sequence: u64) {
-        let is_inside = |key: &Vec<u8>| span.start <= *key && *key < span.end;
-        self.estimates.lock().retain(|it| !is_inside(&it.key) || *it.sequences.end() > sequence);
+        self.estimates.lock().retain(|it| !span.contains(&it.key) || *it.sequences.end() > sequence);
     }
 
     /// Writes the files that have changed. After a failure, the next call tries again.

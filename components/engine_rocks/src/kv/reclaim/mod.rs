@@ -162,7 +162,7 @@ impl Work {
         let mut full_pass_at = Instant::now();
         loop {
             self.wait(PASS_INTERVAL, effort, |state| state.asked.is_some());
-            let written_bytes = self.intake.dead.written_bytes.load(Relaxed);
+            let written_bytes = self.intake.written_bytes.load(Relaxed);
             if written_bytes >= busy_bytes + IDLE_BYTES {
                 (busy_at, busy_bytes) = (Instant::now(), written_bytes);
             }
@@ -193,7 +193,7 @@ impl Work {
     /// Compacts the pieces that are worth it, from the first key to the last. Returns whether nothing has hindered it.
     fn pass(&self, effort: Effort, is_full: bool) -> bool {
         let (db, dead) = (&self.database.db, &self.intake.dead);
-        let (mut from, idle_bytes) = (Vec::new(), dead.written_bytes.load(Relaxed) + IDLE_BYTES);
+        let (mut from, idle_bytes) = (Vec::new(), self.intake.written_bytes.load(Relaxed) + IDLE_BYTES);
         dead.save();
         if (is_full || self.is_flush_due(effort)) && self.health.report_later(self.intake.flush()).is_none() {
             return false;
@@ -206,7 +206,7 @@ impl Work {
         let scope = Scope { is_full: is_full && (is_whole || effort == Effort::All), has_ranges: is_whole };
         // A backlog of ordinary compactions goes first.
         while self.wait(self.rest(effort), effort, |state| state.asked > Some(effort))
-            && (effort != Effort::Idle || dead.written_bytes.load(Relaxed) < idle_bytes)
+            && (effort != Effort::Idle || self.intake.written_bytes.load(Relaxed) < idle_bytes)
             && (effort >= Effort::Urgent || self.throttle.backlog(db).rate.is_none())
         {
             // Each compaction moves writes nearer to the pairs that they hide, and so corrects the estimates.
