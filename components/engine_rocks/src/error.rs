@@ -1,4 +1,9 @@
 //! The conversion of failures of RocksDB and the operating system to `engine::Error`, and their effect on an engine.
+//!
+//! After a failed fsync the kernel may drop the unwritten pages, and report success for the next one. A retry could therefore
+//! acknowledge a lost write, so the first failure poisons the engine.
+//!
+//! **Invariant:** a poisoned engine refuses every write and every new read until it is opened again.
 
 use std::{
     io,

@@ -1,4 +1,11 @@
 //! The log: one database for all regions, with a write-ahead log (decision 0017).
+//!
+//! A log file for each region would cost an fsync for each region. So the entries and states of all regions are rows of one
+//! database, and a batch is one atomic write with at most one fsync. Most entries are truncated while they are in the
+//! memtable, so the engine itself chooses when to begin a new memtable, and with it a new file of the write-ahead log.
+//!
+//! **Invariant:** it does so only after a sync, so every file except the last is complete and durable. After a loss of power
+//! the surviving writes are a prefix, even if they were not synced, and a truncated older file is corrupt.
 #![allow(clippy::disallowed_types, reason = "I/O shell: a memtable has an age")]
 
 use std::{
@@ -42,10 +49,6 @@ const MEMTABLE_IDLE_AGE: Duration = Duration::from_secs(30);
 const MEMTABLE_FEW_BYTES: u64 = 1 << 20;
 
 /// The log engine of a store. Only one thread may write at a time; others may read.
-///
-/// The engine itself begins a new memtable, and with it a new file of the write-ahead log, and does so only after a
-/// sync. So every file except the last is complete and durable. After a loss of power the surviving writes are a
-/// prefix, even if they were not synced, and a truncated older file means damage.
 ///
 /// # Caveats
 /// Prefixes are removed by the number of their entries alone, because their bytes are not known without a read.
@@ -268,6 +271,7 @@ impl LogEngine for RocksLog {
             return Ok(());
         }
         rows.put_log_data(files::END_MARK);
+        debug_assert_ne!(rows.data().last(), Some(&0), "a write that ends with a zero looks unfinished");
         self.log_file.lock().before_write(&self.files, rows.size_in_bytes());
         let options = if is_synced { &self.synced } else { &self.unsynced };
         self.health.keep(DiskAction::Write, self.db.write_rows(rows, options))?;

@@ -101,6 +101,7 @@ fn mend(files: &[PathBuf], mut on_write: impl FnMut(&[u8])) -> Result<()> {
             Err(Flaw::Unreadable(failure)) => return Err(error::of(DiskAction::Open, failure)),
             Err(Flaw::Damaged(what, offset)) => return refuse(what, offset),
         };
+        assert!(ends.whole_len <= ends.file_len, "a repair only shortens a file");
         if ends.whole_len == ends.file_len {
             continue;
         }

@@ -1,5 +1,9 @@
 //! The files of a database: their check before it opens, and their watch while it runs.
 //!
+//! RocksDB opens a folder that has lost its newest writes without an error, and a replica that forgets a vote or an entry
+//! breaks Raft. So the engine reads the manifest and the write-ahead log first, and compares them with a count that it keeps
+//! outside.
+//!
 //! # Invariants
 //!
 //! - A database opens only if its files hold every write that was reported durable ([`synced`]).

@@ -1,4 +1,8 @@
-//! The room that compactions need. One that fills the device would make the next write of the log fail.
+//! The free space that compactions need.
+//!
+//! A compaction deletes its input only after it has written its output, and one that fills the device makes the next write of
+//! the log fail. RocksDB does not announce its next compaction. So the estimate assumes the largest ones that can run at
+//! once, less what the running ones have written. It never exceeds the size of all tables.
 #![allow(clippy::disallowed_types, reason = "I/O shell: the estimate measures its own cost")]
 
 use std::{

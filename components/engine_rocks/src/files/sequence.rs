@@ -1,4 +1,9 @@
 //! The writes that the files of a folder hold, by RocksDB's sequence numbers: each row that is written takes the next one.
+//!
+//! The highest number alone would hide the loss of a write-ahead file between two others. So the count begins with the
+//! manifest, and takes a batch only if it follows without a gap.
+//!
+//! **Invariant:** the count never falls, and never passes a missing batch.
 
 /// The fields with which an edit of the manifest may begin: two texts, some numbers, and then its last sequence number.
 const TEXT_TAGS: [u64; 2] = [1, 8_193];

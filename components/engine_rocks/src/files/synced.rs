@@ -3,6 +3,8 @@
 //! A deleted write-ahead file looks like one that was never written, and an older manifest like one before a crash. Only a
 //! note outside them shows the loss. The engine writes it after each sync, and before it acknowledges. The note itself is not
 //! synced: after a loss of power it may be older, and is still true.
+//!
+//! **Invariant:** the note never counts a write that is not durable.
 
 use std::{
     fs::{self, File},

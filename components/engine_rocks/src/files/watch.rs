@@ -1,5 +1,10 @@
-//! The files that an open database relies on. RocksDB writes on to a file that was deleted, and misses a table only when it
-//! reads it.
+//! The watch over the files of an open database.
+//!
+//! RocksDB keeps writing to a file that was deleted, and misses a table only when it reads it, so a loss could stay hidden
+//! until the next restart. The watch remembers the inode, length and last bytes of each file to which RocksDB appends, and
+//! compares the sizes of tables and blob files with the manifest.
+//!
+//! **Invariant:** an appended file only grows, until one with a higher number succeeds it. Any other change is a loss.
 
 use std::{
     fs::{self, File},

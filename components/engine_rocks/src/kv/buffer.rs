@@ -1,4 +1,10 @@
 //! A buffer of recent puts and deletes, which can be read as it was after any of its batches.
+//!
+//! Snapshots read a buffer while writes go on, and a copy for each snapshot would cost too much. So a buffer only appends,
+//! and a snapshot is a length. A hash table finds a key's last write, and links lead from there to its earlier ones. Keys are
+//! sorted only when a scan or the memtable needs their order.
+//!
+//! **Invariant:** a read of the first `len` writes has the same result, whatever is appended later.
 
 use std::{
     hash::{BuildHasher, RandomState},
@@ -46,7 +52,7 @@ impl Buffer {
 
     /// Adds a batch that deletes no range.
     pub(super) fn append(&mut self, batch: &KvBatch) {
-        let Buffer { writes, previous, last, hasher, unsorted, .. } = self;
+        let Buffer { writes, previous, last, hasher, unsorted, sorted } = self;
         for (key, value) in (0..batch.len()).map(|place| pair_at(batch, place)) {
             let place = writes.len();
             match value {
@@ -67,6 +73,8 @@ impl Buffer {
                 }
             }
         }
+        assert_eq!(previous.len(), writes.len(), "each write has a link");
+        assert_eq!(sorted.len() + unsorted.len(), last.len(), "scans and gets know the same keys");
     }
 
     /// Returns the last write of a key among the first `len` writes.
@@ -75,6 +83,7 @@ impl Buffer {
         while place >= len {
             place = self.previous[place]?;
         }
+        debug_assert_eq!(self.key_at(place), key, "links join the writes of one key");
         Some(pair_at(&self.writes, place).1.map(Bytes::copy_from_slice))
     }
 
@@ -86,6 +95,7 @@ impl Buffer {
         is_reverse: bool,
         len: usize,
     ) -> Option<(Bytes, Written)> {
+        debug_assert!(self.is_sorted(len), "a scan would miss the unsorted keys");
         let is_below = |place: &usize| match (from, is_reverse) {
             (Bound::Included(key), false) | (Bound::Excluded(key), true) => self.key_at(*place) < key,
             (Bound::Excluded(key), false) | (Bound::Included(key), true) => self.key_at(*place) <= key,
@@ -122,6 +132,7 @@ impl Buffer {
     pub(super) fn to_rows(&self) -> WriteBatch {
         let mut pairs: Vec<_> = self.last.iter().map(|place| pair_at(&self.writes, *place)).collect();
         pairs.sort_unstable_by_key(|(key, _)| *key);
+        debug_assert!(pairs.is_sorted_by(|left, right| left.0 < right.0), "a key has one last write");
         let mut rows = WriteBatch::with_capacity_bytes(self.size_bytes());
         for (key, value) in pairs {
             match value {

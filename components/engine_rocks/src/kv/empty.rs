@@ -89,6 +89,11 @@ impl EmptyRanges {
     }
 
     pub(super) fn end_ingestion(&mut self) {
+        assert!(self.is_ingesting(), "an ingestion ends once");
+        assert!(
+            self.known.is_empty() && self.probe.is_none(),
+            "no range counts as empty during an ingestion"
+        );
         self.ingestion_count -= 1;
     }
 
@@ -101,9 +106,11 @@ impl EmptyRanges {
     fn on_put(&mut self, key: &[u8]) {
         if self.known.contains(key) {
             Arc::make_mut(&mut self.known).cut(key);
+            debug_assert!(!self.known.contains(key), "scans would skip the put");
         }
         if let Some(Probe { span, is_reverse }) = &mut self.probe {
             span.keep_before(key, *is_reverse);
+            debug_assert!(!span.contains(key), "the probe would report the put as absent");
         }
     }
 }

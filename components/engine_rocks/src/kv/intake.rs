@@ -1,4 +1,7 @@
-//! The way of writes into the memtable (decision 0037).
+//! The path of writes into the memtable (decision 0037).
+//!
+//! Inserting keys in random order into RocksDB's skip list misses the CPU's caches at each key, and apply would wait for
+//! that. So writes collect in a buffer, and another thread inserts each full buffer in key order.
 //!
 //! ```text
 //!  KvBatch ─▶ open buffer ─(full)─▶ sealed buffer ─▶ inserter: each key's last write, sorted, as one batch ─▶ memtable
@@ -120,6 +123,7 @@ impl Intake {
 
     fn insert(&self, batch: &KvBatch, writer: &mut Writer) -> Result<()> {
         writer.closed.retain(|buffer| buffer.strong_count() > 0);
+        assert!(writer.closed.len() <= KEPT_BUFFERS_MAX, "snapshots keep a bounded number of buffers");
         let deletes_range = deletes_range(batch);
         // RocksDB flushes a memtable by itself when it is full, or has many deleted ranges.
         if deletes_range || self.is_memtable_nearly_full(writer) {
@@ -129,7 +133,8 @@ impl Intake {
         if deletes_range || batch.size_bytes() >= self.buffer_bytes || writer.closed.len() >= KEPT_BUFFERS_MAX
         {
             self.empty_buffers(writer)?;
-            self.health.keep(DiskAction::Write, self.database.write(rows_of(batch, deletes_range)))?;
+            assert_eq!(self.size_bytes(), 0, "an older write in a buffer would hide the batch");
+            self.write_directly(rows_of(batch, deletes_range), writer)?;
         } else {
             self.append(batch, writer)?;
         }
@@ -229,11 +234,16 @@ impl Intake {
         let open = Arc::clone(&self.buffers.lock().open);
         let rows = open.read().to_rows();
         if !rows.is_empty() {
-            self.health.keep(DiskAction::Write, self.database.write(rows))?;
+            self.write_directly(rows, writer)?;
             writer.closed.push(Arc::downgrade(&open));
         }
         *self.buffers.lock() = Buffers::default();
         Ok(())
+    }
+
+    fn write_directly(&self, rows: WriteBatch, writer: &Writer) -> Result<()> {
+        assert!(!writer.inserter.is_pending, "no write overtakes the sealed buffer");
+        self.health.keep(DiskAction::Write, self.database.write(rows))
     }
 
     /// Returns the last write of a key, if a buffer has it.

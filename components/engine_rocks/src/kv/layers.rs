@@ -1,4 +1,9 @@
 //! The layers of a snapshot: the database, and on top of it the writes that were in buffers.
+//!
+//! A snapshot of RocksDB lacks the writes that are still in buffers. So each buffer covers the layers below it: a get takes
+//! the first answer from the top, and a scan merges the buffer's keys into those from below.
+//!
+//! **Invariant:** no layer has a newer write of a key than a layer above it, so the upper one wins. A write may be in both.
 
 use std::{
     ops::{Bound, ControlFlow},

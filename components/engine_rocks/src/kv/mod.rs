@@ -1,4 +1,10 @@
 //! The KV: a database without a write-ahead log (decision 0018).
+//!
+//! Every write is already durable in the Raft log, and a second log would write it again. So a write passes the [`throttle`]
+//! and the [`intake`] into memory, and only a flush makes it durable. After a crash the store applies the rest of its Raft
+//! log again.
+//!
+//! **Invariant:** a crash leaves a prefix of the batches, each one complete, with at least those before the last flush.
 
 mod buffer;
 mod empty;

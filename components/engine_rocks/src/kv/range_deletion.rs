@@ -1,6 +1,9 @@
 //! The deletion of ranges. RocksDB sorts all range tombstones of its memtable anew after each one, and makes the next read of
 //! any key wait for that. So a range with few pairs is deleted key by key, and a tombstone begins at its first pair: those of a
 //! job that always deletes from the same key on would else overlap, and cost their number squared.
+//!
+//! **Invariant:** the narrowed batch has the effect of the original. The caller holds the write lock from the snapshot to the
+//! write.
 
 use std::ops::ControlFlow;
 

@@ -1,5 +1,10 @@
-//! A snapshot of the KV. Its scans leap over the ranges that are known to be empty, and report those in which they have met
-//! many deleted keys ([`super::empty`]).
+//! A snapshot of the KV.
+//!
+//! A scan over thousands of tombstones would hold up every read behind it. So a scan seeks past the ranges that are known to
+//! be [empty](super::empty), and reports a place with many tombstones. There it goes on if it may wait, and fails with
+//! [`Error::WouldWait`] otherwise.
+//!
+//! **Invariant:** a scan that goes on resumes behind its last pair, so the visitor sees each pair once, in order.
 
 use std::{ops::ControlFlow, sync::Arc};
 

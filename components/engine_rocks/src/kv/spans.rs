@@ -1,4 +1,9 @@
-//! A bounded set of key ranges. It forgets old ranges, so its users take it as a hint.
+//! A bounded set of key ranges.
+//!
+//! The engine remembers empty and deleted ranges, of which clients can create any number. So the set joins ranges that touch,
+//! and forgets the oldest one when it is full.
+//!
+//! **Invariant:** the set may lose a key, but has none that was never inserted, or removed after its insertion.
 
 use std::sync::Arc;
 
@@ -135,6 +140,11 @@ impl Spans {
             let oldest = (0..self.members.len()).min_by_key(|at| self.members[*at].number);
             self.members.remove(oldest.expect("the set is full"));
         }
+        assert!(self.members.len() <= SPANS_MAX, "a change adds at most one range");
+        debug_assert!(
+            self.iter().is_sorted_by(|left, right| left.end < right.start),
+            "ranges ascend and do not touch"
+        );
     }
 }
 

@@ -1,4 +1,9 @@
-//! Staged snapshot files. They are written to a folder of their own, and ingested when they are complete.
+//! Staged snapshot files.
+//!
+//! A region's snapshot arrives in chunks, and must become visible at once or not at all. So its pairs go into table files in
+//! a folder of their own, which RocksDB ingests later. A file is written as `NAME.part`, synced, and renamed to `NAME.sst`.
+//!
+//! **Invariant:** a file `NAME.sst` is complete and durable, and only such a file is ingested. A restart deletes the others.
 
 use std::{
     collections::BTreeMap,
@@ -70,7 +75,8 @@ impl Staging {
         let options = Arc::clone(&self.options);
         let writer = OwnedWriter::try_new(options, |options| TableWriter::create_table(options, &path));
         let writer = writer.map_err(|failure| self.failed(failure))?;
-        self.writing.insert(name.to_owned(), Writing { writer, last_key: None });
+        let replaced = self.writing.insert(name.to_owned(), Writing { writer, last_key: None });
+        assert!(replaced.is_none(), "a staged file has one writer");
         Ok(())
     }
 

@@ -1,7 +1,10 @@
 //! The slowing of writes while flushes or compactions are behind (decision 0045).
 //!
-//! For each kind of debt the throttle measures how fast RocksDB retires it, and how many written bytes cause it. Their product is
-//! the rate that the store sustains. Writers get somewhat more while the debt is small, and less as it nears RocksDB's own stall.
+//! RocksDB's own write stall comes abruptly, and blocks apply for all regions. The throttle slows writers gradually before
+//! that. For each kind of debt it measures how fast RocksDB retires it, and how many written bytes cause it. Their product is
+//! the rate that the store sustains. Writers get somewhat more while the debt is small, and less as it nears the stall.
+//!
+//! **Invariant:** the throttle never stops writes: the rate has a minimum, and the delay of one write a maximum.
 #![allow(clippy::disallowed_types, reason = "I/O shell: it paces writes by the clock")]
 #![allow(clippy::cast_precision_loss, reason = "rates are estimates")]
 
@@ -117,6 +120,7 @@ impl Throttle {
     /// Carries out a write when the rate allows it.
     pub(super) fn pace<T>(&self, db: &Db, size_bytes: usize, write: impl FnOnce() -> T) -> T {
         if let Some(rate) = self.backlog(db).rate {
+            assert!(rate >= BYTES_PER_SECOND_MIN, "the throttle never stops writes");
             let (now, mut state) = (Instant::now(), self.state.lock());
             // The time between two writes counts, so that writers below the rate do not wait.
             let from = state.busy_until.max(now.checked_sub(LOOK_INTERVAL).unwrap_or(now));

@@ -1,5 +1,11 @@
-//! Reads of the KV's files from the device. No option keeps RocksDB from answering out of its cache, so the reader opens the
-//! folder a second time, read-only and with an empty cache. Direct reads pass the kernel's cache by, where the file system has them.
+//! Reads of the KV's files from the device.
+//!
+//! A scrub must find a corrupt block even while a cache holds an intact copy, and no option keeps RocksDB from answering out
+//! of its cache. So the reader opens the folder a second time, read-only and with an empty cache. Direct reads bypass the
+//! kernel's cache, where the file system has them.
+//!
+//! **Invariant:** a file that a compaction has deleted under the reader never counts as corrupt: the reader opens the folder
+//! again.
 
 use std::path::{Path, PathBuf};
 

@@ -7,7 +7,7 @@
 //! A bad value in a blob file is harmless once no table refers to it. That takes the deletion of its key, and a compaction. If a
 //! newer write hides the value, no scan finds it, but the collection of blob files still reads it. So all keys are compacted.
 //!
-//! Each step leaves the readable pairs as they are, so a crash only loses the work.
+//! **Invariant:** each step leaves the readable pairs as they are, so a crash only loses the work.
 
 mod rewrite;
 

@@ -3,6 +3,9 @@
 //! RocksDB moves the values of the oldest files in every compaction that meets their keys, whether or not these files have any
 //! garbage. So the number of these files grows with the garbage, from none to a full round, as far as the device has room.
 //! Compactions begin for the garbage alone only if that does not suffice, or if nobody writes.
+//!
+//! **Invariant:** the files chosen for a round fit into half of the free space, because their values exist twice until it
+//! ends.
 #![allow(clippy::cast_precision_loss, reason = "shares may be rounded")]
 
 use std::{fs, path::PathBuf};
@@ -78,6 +81,7 @@ impl Collector {
             }
         }
         let is_forced = collection == Collection::Running && !is_resting;
+        assert!(!is_forced || cutoff > 0.0, "a forced collection has files to empty");
         let options = [
             ("blob_garbage_collection_age_cutoff", &*cutoff.to_string()),
             ("blob_garbage_collection_force_threshold", if is_forced { "0" } else { "1" }),

@@ -1,6 +1,9 @@
-//! The account of the dead bytes that no compaction has met: deleted ranges, and estimates for the writes of single keys.
+//! The account of the dead bytes that no compaction has met.
 //!
-//! Both survive a restart in files, which are hints. A wrong one only causes a compaction, and a lost one delays some.
+//! A tombstone takes a few bytes, and RocksDB does not know how many it hides. So the engine records each deleted range, and
+//! estimates from [samples](super::sample) what the writes of single keys replace. Both survive a restart in files.
+//!
+//! **Invariant:** the account is only a hint. A wrong entry causes a compaction, and a lost one delays some.
 
 use std::{
     fs, io,

@@ -8,6 +8,8 @@
 //! The account rests on [samples](sample), which may miss a few large values among thousands of other writes. Such values lie in
 //! blob files, and their keys are cheap to rewrite. So a full pass compacts all keys from time to time, if blob files hold most bytes.
 //!
+//! **Invariant:** a pass only moves forward through the keys, and begins no compaction for which the device lacks free space.
+//!
 //! # Caveats
 //!
 //! Only [`Reclaim::All`] finds missed values in a store whose tables are larger than its blob files.
@@ -219,6 +221,7 @@ impl Work {
             };
             if self.has_room_for(piece) {
                 let Some(end) = self.attempt(effort, || self.compact_first(&due)) else { return false };
+                assert!(end > from, "each compaction advances the pass");
                 from = end;
             } else {
                 self.state.lock().lacked_room |= effort == Effort::All;
@@ -254,6 +257,7 @@ impl Work {
 
     /// Compacts a span whose end is its last key and a zero. After a failure its dead bytes stay in the account.
     fn compact(&self, span: &Span) -> Result<()> {
+        let last_key = span.end.strip_suffix(&[0]).expect("a piece ends right behind its last key");
         let (db, dead) = (&self.database.db, &self.intake.dead);
         let sequence = db.latest_sequence_number().min(oldest_snapshot(db));
         let ranges = Vec::from_iter(dead.ranges.lock().overlapping(&span.start, &span.end).cloned());
@@ -265,8 +269,7 @@ impl Work {
         // So it needs neither a thread nor room on the disk beyond those of ordinary compactions.
         options.set_exclusive_manual_compaction(true);
         options.set_bottommost_level_compaction(BottommostLevelCompaction::ForceOptimized);
-        let last_key = span.end.split_last().map(|(_, last_key)| last_key);
-        if let Err(failure) = db.compact_keys(&span.start, last_key, &options) {
+        if let Err(failure) = db.compact_keys(&span.start, Some(last_key), &options) {
             ranges.into_iter().for_each(|range| dead.ranges.lock().insert(range));
             return Err(error::of(DiskAction::Write, failure));
         }

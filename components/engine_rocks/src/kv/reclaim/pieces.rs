@@ -1,4 +1,9 @@
 //! The division of all keys into pieces that are compacted one at a time, and the estimate of each piece's dead data.
+//!
+//! A compaction of all keys takes long, and rewrites tables without dead data. So the keys are divided where the tables of
+//! the last level end, and the bytes of each higher table are spread over the pieces below it.
+//!
+//! **Invariant:** the pieces ascend, and cover the keys of all tables without a gap or an overlap.
 
 use super::tables::Table;
 use crate::kv::spans::Span;
@@ -37,6 +42,7 @@ pub(super) fn divide(tables: &[Table], hidden: impl IntoIterator<Item = u64>, ba
     for last_key in &last_keys {
         let end = [last_key, &[0][..]].concat();
         let span = Span { start: std::mem::replace(&mut start, end.clone()), end };
+        assert!(!span.is_empty(), "the pieces ascend");
         pieces.push(Piece { span, ..Piece::default() });
     }
     let places = |table: &Table| {

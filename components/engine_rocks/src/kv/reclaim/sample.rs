@@ -1,6 +1,9 @@
 //! A sample of the keys that were written since the last flush, with the bytes of the flushed values that they replace.
 //!
-//! It holds the keys with the lowest hashes, so a key counts once, however often it is written.
+//! Only a read tells how many bytes a write makes dead, and a read for each write costs too much. So the sample keeps the
+//! keys with the lowest hashes, and scales their bytes by the share of all hashes that it covers.
+//!
+//! **Invariant:** it holds the written keys whose hashes are below its bound, each once, however often it was written.
 
 use std::collections::BTreeMap;
 
@@ -98,6 +101,11 @@ impl Sample {
 
     /// Returns each key that replaces a pair, with the dead bytes of all keys that it stands for.
     pub(super) fn estimates(&self, blob_bytes_min: u64) -> impl Iterator<Item = (&[u8], Dead)> {
+        assert!(self.writes.len() <= KEYS_MAX, "a sample is bounded");
+        assert!(
+            self.bound.is_none_or(|bound| self.writes.keys().all(|hash| *hash < bound)),
+            "a sample holds the lowest hashes"
+        );
         let sixteenths = self.bound.map_or(16, |bound| u64::MAX / (bound / 16).max(1));
         self.writes.values().filter_map(move |Write { key, value_bytes, old }| {
             let OldPair { plain_bytes, stored_bytes } = old.filter(|old| old.plain_bytes > 0)?;

@@ -8,6 +8,8 @@
 //! - A tombstone at each end of the piece sinks through all levels. So each table that reaches beyond the piece is rewritten,
 //!   and thereby split, before it moves down itself.
 //!
+//! **Invariant:** a step changes no read, because its tombstones are for absent keys. Its options end with it, even if it fails.
+//!
 //! # Caveats
 //!
 //! RocksDB cannot merge a part of level 0, so the device needs room for all of it. A pass moves it down before it outgrows the
@@ -94,6 +96,7 @@ impl Work {
                 return false;
             };
             paths.retain(|path| path.exists());
+            assert!(end > from, "each step advances the collection");
             from = end;
         }
         !from.is_empty()
