@@ -49,7 +49,7 @@ pub(crate) struct FsyncProbe {
 pub(crate) fn probe_fsync(dir: &Path) -> std::io::Result<FsyncProbe> {
     let path = dir.join("fsync-probe");
     let mut file = File::create(&path)?;
-    let mut latencies = Latencies::new();
+    let mut latencies = Latencies::default();
     for _ in 0..FSYNC_PROBES {
         file.seek(SeekFrom::Start(0))?;
         let started = Instant::now();

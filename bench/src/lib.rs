@@ -18,7 +18,8 @@
 //! - The report says so if the generator, and not the cluster, was the limit.
 //! - The verdict names each outage, each store that was absent, reads that found nothing, and work that the stores put off.
 //!
-//! The demo and the process tests start their stores with this crate too: see [`Launch`] and [`Child`].
+//! The demo and the process tests start their stores with this crate too: see [`Launch`] and [`Child`]. The demo and the
+//! measurements run a [`PlainLoad`]. A measurement with requests of its own takes only [`Schedule`] or [`Latencies`].
 //!
 //! Start with [`cli::run`], then `run/mod.rs` and `load/mod.rs`.
 
@@ -35,6 +36,7 @@ mod host;
 mod limits;
 mod live;
 mod load;
+mod plain;
 mod record;
 mod report;
 mod run;
@@ -47,4 +49,7 @@ mod verify;
 mod wait;
 mod workload;
 
+pub use load::Schedule;
+pub use plain::{PlainLoad, Throughput};
+pub use record::{Latencies, Second};
 pub use spawn::{Child, Launch, Process, free_addresses, log_tail};

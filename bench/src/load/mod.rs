@@ -95,7 +95,9 @@ pub(crate) async fn run<T: Target>(
         Extent::Requests(_) => None,
     };
     let backlog = match load.pace {
-        Pace::Open { per_second, .. } => Some(Backlog::new(&Schedule::new(per_second, &load), load.warmup)),
+        Pace::Open { per_second, .. } => {
+            Some(Backlog::new(&Schedule::new(per_second, load.warmup, load.extent), load.warmup))
+        }
         Pace::Closed { .. } => None,
     };
     let run = Rc::new(Run {
@@ -225,7 +227,7 @@ impl<T: Target> Run<T> {
     /// Sends each request when it is due, or as soon after as `in_flight_max` allows, and waits for all of them.
     /// Returns the number of requests that it did not send.
     async fn dispatch(self: Rc<Self>, per_second: f64, in_flight_max: usize) -> u64 {
-        let schedule = Schedule::new(per_second, &self.load);
+        let schedule = Schedule::new(per_second, self.load.warmup, self.load.extent);
         let drain_end = schedule.end.saturating_add(DRAIN_MAX);
         let mut next = 0;
         while next < schedule.count && !self.is_stopped.get() {
@@ -270,31 +272,37 @@ impl<T: Target> Run<T> {
 }
 
 /// The times at which the requests of an open loop are due.
-struct Schedule {
+#[derive(Clone, Copy)]
+pub struct Schedule {
     per_second: f64,
-    count: u64,
+    pub count: u64,
     /// The time at which the last request is due.
-    end: Duration,
+    pub end: Duration,
 }
 
 impl Schedule {
+    /// Returns a schedule without a warm-up.
+    pub fn lasting(per_second: f64, length: Duration) -> Schedule {
+        Schedule::new(per_second, Duration::ZERO, Extent::Duration(length))
+    }
+
     #[expect(
         clippy::cast_possible_truncation,
         clippy::cast_sign_loss,
         clippy::cast_precision_loss,
         reason = "a rate by a duration is a number of requests, far below 2^53"
     )]
-    fn new(per_second: f64, load: &Load) -> Schedule {
-        let warmup_count = (load.warmup.as_secs_f64() * per_second).ceil() as u64;
-        let count = match load.extent {
-            Extent::Duration(length) => ((load.warmup + length).as_secs_f64() * per_second).ceil() as u64,
+    fn new(per_second: f64, warmup: Duration, extent: Extent) -> Schedule {
+        let warmup_count = (warmup.as_secs_f64() * per_second).ceil() as u64;
+        let count = match extent {
+            Extent::Duration(length) => ((warmup + length).as_secs_f64() * per_second).ceil() as u64,
             Extent::Requests(count) => warmup_count + count,
         };
         Schedule { per_second, count, end: Duration::from_secs_f64(count as f64 / per_second) }
     }
 
     #[expect(clippy::cast_precision_loss, reason = "numbers of requests are far below 2^53")]
-    fn due(&self, number: u64) -> Duration {
+    pub fn due(&self, number: u64) -> Duration {
         Duration::from_secs_f64(number as f64 / self.per_second)
     }
 }

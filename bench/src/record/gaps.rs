@@ -88,7 +88,7 @@ impl Gaps {
 
     /// Returns the longest gap of each region that had requests.
     pub(super) fn longest(&self) -> Latencies {
-        let mut latencies = Latencies::new();
+        let mut latencies = Latencies::default();
         self.parts.iter().filter_map(|part| part.longest).for_each(|length| latencies.record(length));
         latencies
     }

@@ -13,7 +13,7 @@ use crate::limits::{LATENCY_MICROS_MAX, SAMPLES_BEYOND_MIN};
 
 /// Latencies, in microseconds with three digits.
 #[derive(Clone, Debug)]
-pub(crate) struct Latencies(Histogram<u64>);
+pub struct Latencies(Histogram<u64>);
 
 /// Percentiles of latencies, in seconds. A percentile beyond which too few samples lie is left out.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -32,18 +32,32 @@ pub(crate) struct Percentiles {
     pub(crate) histogram_micros: Vec<(u64, u64)>,
 }
 
-impl Latencies {
-    pub(crate) fn new() -> Latencies {
+impl Default for Latencies {
+    fn default() -> Latencies {
         let histogram = Histogram::new_with_bounds(1, LATENCY_MICROS_MAX, 3);
         Latencies(histogram.expect("the bounds are in order and three digits are allowed"))
     }
+}
 
-    pub(crate) fn record(&mut self, latency: Duration) {
+impl FromIterator<Duration> for Latencies {
+    fn from_iter<I: IntoIterator<Item = Duration>>(samples: I) -> Latencies {
+        let mut latencies = Latencies::default();
+        samples.into_iter().for_each(|sample| latencies.record(sample));
+        latencies
+    }
+}
+
+impl Latencies {
+    pub fn merge(&mut self, other: &Latencies) {
+        self.0.add(&other.0).expect("both have the same bounds");
+    }
+
+    pub fn record(&mut self, latency: Duration) {
         let micros = u64::try_from(latency.as_nanos().div_ceil(1_000)).unwrap_or(u64::MAX);
         self.0.saturating_record(micros.max(1));
     }
 
-    pub(crate) fn count(&self) -> u64 {
+    pub fn count(&self) -> u64 {
         self.0.len()
     }
 
@@ -59,18 +73,18 @@ impl Latencies {
 
     /// Returns the latency that a fraction of the samples does not exceed, unless too few samples lie beyond it.
     #[expect(clippy::cast_precision_loss, reason = "numbers of samples are far below 2^53")]
-    pub(crate) fn quantile(&self, fraction: f64) -> Option<Duration> {
+    pub fn quantile(&self, fraction: f64) -> Option<Duration> {
         let beyond = self.0.len() as f64 * (1.0 - fraction);
         // Without the addition, rounding could hide a percentile beyond which exactly enough samples lie.
         (beyond + 1e-6 >= SAMPLES_BEYOND_MIN as f64).then(|| self.quantile_of_few(fraction))
     }
 
     /// Returns the same as [`Latencies::quantile`] for any number of samples: the live line shows it.
-    pub(crate) fn quantile_of_few(&self, fraction: f64) -> Duration {
+    pub fn quantile_of_few(&self, fraction: f64) -> Duration {
         Duration::from_micros(self.0.value_at_quantile(fraction))
     }
 
-    pub(crate) fn max(&self) -> Duration {
+    pub fn max(&self) -> Duration {
         Duration::from_micros(self.0.max())
     }
 
@@ -113,7 +127,7 @@ mod tests {
 
     #[test]
     fn percentiles_are_those_of_the_samples() {
-        let mut latencies = Latencies::new();
+        let mut latencies = Latencies::default();
         for millis in 1..=1_000 {
             latencies.record(millis * MILLI);
         }
@@ -131,6 +145,6 @@ mod tests {
         assert_eq!(percentiles.p999_seconds, None);
         assert_eq!(percentiles.histogram_micros.iter().map(|(_, count)| count).sum::<u64>(), 1_000);
         assert_eq!(latencies.count_from(900 * MILLI), 101);
-        assert_eq!(Latencies::new().percentiles(), None);
+        assert_eq!(Latencies::default().percentiles(), None);
     }
 }

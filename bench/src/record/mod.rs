@@ -8,10 +8,8 @@ use std::{collections::BTreeMap, time::Duration};
 use serde::{Deserialize, Serialize};
 
 use self::gaps::Gaps;
-pub(crate) use self::{
-    gaps::Gap,
-    latencies::{Latencies, Percentiles},
-};
+pub use self::latencies::Latencies;
+pub(crate) use self::{gaps::Gap, latencies::Percentiles};
 use crate::{figures::float, workload::Kind};
 
 /// The end of a request.
@@ -32,7 +30,7 @@ pub(crate) enum RequestOutcome {
 }
 
 /// The results of the requests of one kind.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Tally {
     /// The successes that came within the measured time, whenever they were due. They make the throughput.
     pub(crate) timely_count: u64,
@@ -49,25 +47,9 @@ pub(crate) struct Tally {
     pub(crate) service: Latencies,
 }
 
-impl Tally {
-    fn new() -> Tally {
-        Tally {
-            done_count: 0,
-            timely_count: 0,
-            missing_count: 0,
-            conflict_count: 0,
-            bytes: 0,
-            failed: BTreeMap::new(),
-            undetermined: BTreeMap::new(),
-            response: Latencies::new(),
-            service: Latencies::new(),
-        }
-    }
-}
-
 /// One second of a run.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Second {
+pub struct Second {
     /// The end of the second, from the start of the run.
     pub(crate) at_seconds: f64,
     pub(crate) length_seconds: f64,
@@ -76,9 +58,9 @@ pub(crate) struct Second {
     pub(crate) bytes: u64,
     pub(crate) failed_count: u64,
     pub(crate) undetermined_count: u64,
-    pub(crate) p50_seconds: f64,
+    pub p50_seconds: f64,
     pub(crate) p95_seconds: f64,
-    pub(crate) p99_seconds: f64,
+    pub p99_seconds: f64,
     pub(crate) p999_seconds: f64,
     pub(crate) max_seconds: f64,
     /// Requests in flight at the end of the second.
@@ -98,16 +80,16 @@ impl Second {
         self.at_seconds - self.length_seconds
     }
 
-    pub(crate) fn per_second(&self) -> f64 {
+    pub fn per_second(&self) -> f64 {
         float(self.done_count) / self.length_seconds.max(1e-9)
     }
 
-    pub(crate) fn error_count(&self) -> u64 {
+    pub fn error_count(&self) -> u64 {
         self.failed_count.saturating_add(self.undetermined_count)
     }
 
     /// Returns false for the rest at the end of a run, whose rate would look like a change.
-    pub(crate) fn is_whole(&self) -> bool {
+    pub fn is_whole(&self) -> bool {
         self.length_seconds >= 0.5
     }
 
@@ -148,7 +130,7 @@ pub(crate) struct Recorder {
     gaps: Gaps,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct CurrentSecond {
     began: Duration,
     done_count: u64,
@@ -165,19 +147,11 @@ impl Recorder {
             warmup,
             end,
             tallies: BTreeMap::new(),
-            lag: Latencies::new(),
+            lag: Latencies::default(),
             in_flight: 0,
             series: Vec::new(),
             first_error: None,
-            second: CurrentSecond {
-                began: Duration::ZERO,
-                done_count: 0,
-                bytes: 0,
-                failed_count: 0,
-                undetermined_count: 0,
-                response: Latencies::new(),
-                lag_max: Duration::ZERO,
-            },
+            second: CurrentSecond::default(),
             done_and_written: (0, 0),
             gaps: Gaps::new(warmup),
         }
@@ -222,7 +196,7 @@ impl Recorder {
         let is_measured = self.is_measured(end.due, end.ended);
         let response = end.ended.saturating_sub(end.due);
         let service = end.ended.saturating_sub(end.sent);
-        let tally = is_measured.then(|| self.tallies.entry(end.kind).or_insert_with(Tally::new));
+        let tally = is_measured.then(|| self.tallies.entry(end.kind).or_default());
         let second = &mut self.second;
         match end.outcome {
             RequestOutcome::Done { .. } | RequestOutcome::Missing | RequestOutcome::Conflict => {
@@ -246,8 +220,7 @@ impl Recorder {
                     self.done_and_written.1 +=
                         if matches!(end.kind, Kind::Get | Kind::Scan) { 0 } else { bytes };
                     let is_timely = self.end.is_none_or(|last| end.ended <= last);
-                    self.tallies.entry(end.kind).or_insert_with(Tally::new).timely_count +=
-                        u64::from(is_timely);
+                    self.tallies.entry(end.kind).or_default().timely_count += u64::from(is_timely);
                 }
             }
             RequestOutcome::Failed(name) => {

@@ -111,7 +111,7 @@ impl Process {
     }
 
     /// Returns the way in which the program has ended by itself, with the end of its log.
-    pub(crate) fn find_exit(&self) -> Option<String> {
+    pub fn find_exit(&self) -> Option<String> {
         let (status, tail) = (self.exit_status()?, log_tail(&self.log(), LOG_TAIL_LINES));
         Some(format!("the store at {} has exited ({status}); the end of its log:\n{tail}", self.address()))
     }

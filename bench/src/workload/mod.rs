@@ -56,6 +56,26 @@ pub(crate) struct Workload {
 }
 
 impl Workload {
+    /// Returns puts of random keys.
+    pub(crate) fn puts(key_count: u64, value_bytes: usize) -> Workload {
+        Workload {
+            mix: Mix::plain(0.0),
+            prefix: String::new(),
+            key_count,
+            key_bytes: 16,
+            key_order: KeyOrder::Hashed,
+            value_bytes,
+            compress_ratio: 1.0,
+            ttl_seconds: 0,
+            batch_keys: 4,
+            scan_pairs_max: 10,
+            distribution: Distribution::Uniform,
+            seed: 1,
+            region_count: 1,
+            active_count: 1,
+        }
+    }
+
     /// Returns an error that names the option to change if the workload is impossible.
     pub(crate) fn check(&self) -> Result<(), String> {
         if self.key_count == 0 {
@@ -219,22 +239,7 @@ fn scatter(number: u64, bits: u32) -> u64 {
 impl Workload {
     /// Returns puts of a hundred small pairs.
     pub(crate) fn small() -> Workload {
-        Workload {
-            mix: Mix::plain(0.0),
-            prefix: String::new(),
-            key_count: 100,
-            key_bytes: 16,
-            key_order: KeyOrder::Hashed,
-            value_bytes: 16,
-            compress_ratio: 1.0,
-            ttl_seconds: 0,
-            batch_keys: 4,
-            scan_pairs_max: 10,
-            distribution: Distribution::Uniform,
-            seed: 1,
-            region_count: 1,
-            active_count: 1,
-        }
+        Workload::puts(100, 16)
     }
 }
 
