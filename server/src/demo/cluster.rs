@@ -3,14 +3,11 @@
 use std::{os::unix::process::ExitStatusExt, process::Command};
 
 use anyhow::Context;
-use bench::{Launch, Process, log_tail};
+use bench::{Launch, Process};
 use rustix::process::Signal;
 
 use super::folder::Folder;
 use crate::failure::{Code, Failure, Result};
-
-/// The number of lines from the end of a dead store's log that the error shows.
-const LOG_LINES_SHOWN: usize = 5;
 
 /// The running stores.
 pub(super) struct DemoCluster {
@@ -61,14 +58,8 @@ impl DemoCluster {
 
     /// Returns an error if a store has exited.
     pub(super) fn check(&self) -> Result<()> {
-        for store in &self.stores {
-            if let Some(status) = store.exit_status() {
-                let text = format!("the store at {} exited: {status}", store.address());
-                let cause = std::io::Error::other(log_tail(&store.log(), LOG_LINES_SHOWN));
-                return Err(Failure::new(Code::Failed, text).because(&cause));
-            }
-        }
-        Ok(())
+        let exit = self.stores.iter().find_map(Process::find_exit);
+        exit.map_or(Ok(()), |text| Err(Failure::new(Code::Failed, text)))
     }
 
     /// Ends every store and removes the directory.

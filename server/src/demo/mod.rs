@@ -90,7 +90,7 @@ async fn show(cluster: &DemoCluster, options: &Options, began: Instant) -> Resul
     print_guide(cluster.addresses(), options.keys, victim);
     let load = async {
         if !options.load.is_zero() {
-            load::run(&client, options.load).await?;
+            load::run(&client, options.load).await;
         }
         if options.exit_after.is_none() {
             print_line("Ctrl-C stops the cluster and removes its data");
