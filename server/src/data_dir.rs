@@ -41,7 +41,11 @@ pub(crate) struct DataDir {
 impl DataDir {
     /// Checks that `path` is missing, empty, or a data directory of a known format. It changes nothing.
     pub(crate) fn check(path: &Path) -> Result<()> {
-        let is_new = is_unused(path).ok();
+        DataDir::check_listed(path, is_unused(path).ok())
+    }
+
+    /// Checks like [`DataDir::check`]. `is_new` is `None` if the directory cannot be listed.
+    fn check_listed(path: &Path, is_new: Option<bool>) -> Result<()> {
         if !path.exists() || is_new == Some(true) {
             return Ok(());
         }
@@ -69,7 +73,7 @@ impl DataDir {
         // This must happen before the lock file appears, which would make any directory look used.
         let is_new = is_unused(path).map_err(|error| failed(&error))?;
         // A foreign directory, or one of a newer format, stays untouched, so this comes before the lock file, too.
-        DataDir::check(path)?;
+        DataDir::check_listed(path, Some(is_new))?;
         let lock = File::create(path.join(LOCK)).map_err(|error| failed(&error))?;
         match lock.try_lock() {
             Ok(()) => {}
