@@ -10,6 +10,7 @@ use tonic::{Request, Response, Status};
 
 use crate::{
     access::Rule,
+    service::status::Reply,
     state::{Phase, State},
 };
 
@@ -29,10 +30,7 @@ type Statuses = Pin<Box<dyn Stream<Item = Result<HealthCheckResponse, Status>> +
 impl health_server::Health for Health {
     type WatchStream = Statuses;
 
-    async fn check(
-        &self,
-        request: Request<HealthCheckRequest>,
-    ) -> Result<Response<HealthCheckResponse>, Status> {
+    async fn check(&self, request: Request<HealthCheckRequest>) -> Reply<HealthCheckResponse> {
         let service = request.into_inner().service;
         if !is_known(&service) {
             let text = format!("there is no service {service:?}: leave the name empty to check the store");
@@ -41,7 +39,7 @@ impl health_server::Health for Health {
         Ok(Response::new(answer(self.state.phase())))
     }
 
-    async fn watch(&self, request: Request<HealthCheckRequest>) -> Result<Response<Statuses>, Status> {
+    async fn watch(&self, request: Request<HealthCheckRequest>) -> Reply<Statuses> {
         if !is_known(&request.get_ref().service) {
             // The protocol keeps the call open.
             let unknown = HealthCheckResponse { status: ServingStatus::ServiceUnknown.into() };

@@ -1,7 +1,9 @@
-//! Placement's errors in gRPC.
+//! The results of calls, and placement's errors in gRPC.
 
 use placement::Error;
-use tonic::Status;
+use tonic::{Response, Status};
+
+pub(crate) type Reply<T> = Result<Response<T>, Status>;
 
 /// Converts an error of placement to a status that clients know. An error that may pass is "unavailable".
 pub(crate) fn status_of(error: Error) -> Status {

@@ -21,6 +21,7 @@ use super::status_of;
 use crate::{
     access::audited,
     service::limits::{FENCE_REPORT_INTERVAL, FENCE_TIMEOUT, FENCES_BYTES_MAX, FENCES_MAX},
+    service::status::Reply,
     state::{Running, State},
 };
 
@@ -78,7 +79,7 @@ impl backup_server::Backup for Backup {
         self.audited_step(CutStep::Unpin, request).await
     }
 
-    async fn read_pin(&self, request: Request<admin::PinRead>) -> Result<Response<admin::Page>, Status> {
+    async fn read_pin(&self, request: Request<admin::PinRead>) -> Reply<admin::Page> {
         let read = PinRead::try_from(request.into_inner())
             .map_err(|error| Status::invalid_argument(error.to_string()))?;
         let store = self.0.started()?.store.clone();
@@ -87,12 +88,12 @@ impl backup_server::Backup for Backup {
         Ok(Response::new(page.map_err(|error| Status::failed_precondition(error.to_string()))?.into()))
     }
 
-    async fn get_restores(&self, _: Request<wire::GetRestores>) -> Result<Response<wire::Restores>, Status> {
+    async fn get_restores(&self, _: Request<wire::GetRestores>) -> Reply<wire::Restores> {
         let restores = self.with_owners()?.call(GetRestores {}).await.map_err(status_of)?;
         Ok(Response::new((*restores).into()))
     }
 
-    async fn fence(&self, request: Request<FenceRequest>) -> Result<Response<FenceReport>, Status> {
+    async fn fence(&self, request: Request<FenceRequest>) -> Reply<FenceReport> {
         let (FenceRequest { cluster_id, range, least_owner }, _) =
             audited(request, |call| format!("owner {}", call.least_owner));
         let running = self.with_owners()?;

@@ -24,6 +24,7 @@ use crate::{
     service::{
         admin::convert::operation_row,
         limits::{COLUMNS_MAX, GATHER_TIMEOUT, OWN_LIST_TIMEOUT, SURVEY_BYTES_MAX},
+        status::Reply,
     },
     state::{Running, State},
 };
@@ -32,14 +33,11 @@ pub(crate) struct Inspect(pub(crate) Arc<State>);
 
 #[tonic::async_trait]
 impl inspect_server::Inspect for Inspect {
-    async fn get_vitals(&self, request: Request<VitalsRequest>) -> Result<Response<Vitals>, Status> {
+    async fn get_vitals(&self, request: Request<VitalsRequest>) -> Reply<Vitals> {
         Ok(Response::new(own_stats(&self.0, self.0.started()?, request.into_inner())))
     }
 
-    async fn get_history(
-        &self,
-        request: Request<HistoryRequest>,
-    ) -> Result<Response<HistoryResponse>, Status> {
+    async fn get_history(&self, request: Request<HistoryRequest>) -> Reply<HistoryResponse> {
         let (request, running) = (request.into_inner(), self.0.started()?);
         if request.start_keys.len() > COLUMNS_MAX || !request.start_keys.is_sorted() {
             return Err(Status::invalid_argument(format!(
@@ -65,10 +63,7 @@ impl inspect_server::Inspect for Inspect {
         Ok(Response::new(all))
     }
 
-    async fn list_events(
-        &self,
-        request: Request<ListEventsRequest>,
-    ) -> Result<Response<ListEventsResponse>, Status> {
+    async fn list_events(&self, request: Request<ListEventsRequest>) -> Reply<ListEventsResponse> {
         let (request, mut lines) = (request.into_inner(), self.0.journal.events());
         if request.has_details {
             lines.extend(self.0.journal.details());
@@ -80,10 +75,7 @@ impl inspect_server::Inspect for Inspect {
         .await
     }
 
-    async fn list_audit(
-        &self,
-        request: Request<ListEventsRequest>,
-    ) -> Result<Response<ListEventsResponse>, Status> {
+    async fn list_audit(&self, request: Request<ListEventsRequest>) -> Reply<ListEventsResponse> {
         let (request, access) = (request.into_inner(), Arc::clone(&self.0.access));
         let own = read_own(move || access.audit.read()).await?;
         let local = ListEventsRequest { is_local: true, ..request };
@@ -93,7 +85,7 @@ impl inspect_server::Inspect for Inspect {
     async fn list_local_operations(
         &self,
         request: Request<ListLocalOperationsRequest>,
-    ) -> Result<Response<ListLocalOperationsResponse>, Status> {
+    ) -> Reply<ListLocalOperationsResponse> {
         let running = self.0.started()?;
         let own = self.0.operations.lock().list(&running.store);
         let (mut operations, mut silent_store_ids) =
@@ -116,10 +108,7 @@ impl inspect_server::Inspect for Inspect {
         Ok(Response::new(ListLocalOperationsResponse { operations, silent_store_ids }))
     }
 
-    async fn list_locks(
-        &self,
-        request: Request<ListLocksRequest>,
-    ) -> Result<Response<ListLocksResponse>, Status> {
+    async fn list_locks(&self, request: Request<ListLocksRequest>) -> Reply<ListLocksResponse> {
         let (request, running) = (request.into_inner(), self.0.started()?);
         let (store, store_id) = (running.store.clone(), running.ident.store_id);
         // Without placement the list is wanted all the more, and the clock gives the ages.
@@ -151,7 +140,7 @@ impl Inspect {
         request: ListEventsRequest,
         mut events: Vec<Event>,
         question: impl Fn(InspectClient<Channel>) -> F,
-    ) -> Result<Response<ListEventsResponse>, Status> {
+    ) -> Reply<ListEventsResponse> {
         let own_id = self.0.ident().map_or(0, |ident| ident.store_id.0);
         events.retain(|event| event.at_millis >= request.since_millis);
         events.iter_mut().for_each(|event| event.store_id = own_id);

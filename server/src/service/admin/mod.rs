@@ -39,7 +39,7 @@ use crate::{
         deadline::responder,
         limits::{COLUMNS_MAX, FORWARD_TIMEOUT, INTRODUCED_MAX},
         pd::convert::first_page,
-        status::status_of,
+        status::{Reply, status_of},
     },
     state::{Phase, Running, State},
 };
@@ -165,7 +165,7 @@ impl Admin {
         region_id: u64,
         change: RegionChange,
         terms: Option<admin::ChangeTerms>,
-    ) -> Result<Response<admin::OperationStarted>, Status> {
+    ) -> Reply<admin::OperationStarted> {
         let terms = terms.unwrap_or_default();
         let change = ChangeRequest {
             epoch: terms.epoch.map(Epoch::from),
@@ -200,10 +200,7 @@ fn forwarded<T>(message: T) -> Request<T> {
 
 #[tonic::async_trait]
 impl admin_server::Admin for Admin {
-    async fn init(
-        &self,
-        request: Request<admin::InitRequest>,
-    ) -> Result<Response<admin::InitResponse>, Status> {
+    async fn init(&self, request: Request<admin::InitRequest>) -> Reply<admin::InitResponse> {
         let (request, _) = audited(request, |call| {
             format!("the cluster{}", if call.is_dry_run { " (dry run)" } else { "" })
         });
@@ -224,7 +221,7 @@ impl admin_server::Admin for Admin {
     async fn cluster_status(
         &self,
         request: Request<admin::ClusterStatusRequest>,
-    ) -> Result<Response<admin::ClusterStatusResponse>, Status> {
+    ) -> Reply<admin::ClusterStatusResponse> {
         if self.state.phase() == Phase::WaitingForInit {
             let warnings = vec!["this store belongs to no cluster yet: run `sheaf init`".to_owned()];
             return Ok(Response::new(admin::ClusterStatusResponse { warnings, ..Default::default() }));
@@ -265,7 +262,7 @@ impl admin_server::Admin for Admin {
     async fn list_stores(
         &self,
         request: Request<admin::ListStoresRequest>,
-    ) -> Result<Response<admin::ListStoresResponse>, Status> {
+    ) -> Reply<admin::ListStoresResponse> {
         let stores = self.call(GetAllStores { has_removed: request.into_inner().has_removed }).await?;
         let stores = stores.into_iter().map(Into::into).collect();
         Ok(Response::new(admin::ListStoresResponse { stores }))
@@ -274,7 +271,7 @@ impl admin_server::Admin for Admin {
     async fn list_regions(
         &self,
         request: Request<admin::ListRegionsRequest>,
-    ) -> Result<Response<admin::ListRegionsResponse>, Status> {
+    ) -> Reply<admin::ListRegionsResponse> {
         let request = request.into_inner();
         let running = self.running()?;
         let (routes, next_key) = match request.region_id {
@@ -312,7 +309,7 @@ impl admin_server::Admin for Admin {
     async fn transfer_leader(
         &self,
         request: Request<admin::TransferLeaderRequest>,
-    ) -> Result<Response<admin::OperationStarted>, Status> {
+    ) -> Reply<admin::OperationStarted> {
         let (request, caller) =
             audited(request, |call| format!("region {} to store {}", call.region_id, call.to_store_id));
         let change = RegionChange::TransferLeader(StoreId(request.to_store_id));
@@ -320,10 +317,7 @@ impl admin_server::Admin for Admin {
         self.change_region(&caller, request.region_id, change, Some(terms)).await
     }
 
-    async fn add_peer(
-        &self,
-        request: Request<admin::AddPeerRequest>,
-    ) -> Result<Response<admin::OperationStarted>, Status> {
+    async fn add_peer(&self, request: Request<admin::AddPeerRequest>) -> Reply<admin::OperationStarted> {
         let (request, caller) =
             audited(request, |call| format!("region {} on store {}", call.region_id, call.store_id));
         let store_id = StoreId(request.store_id);
@@ -337,7 +331,7 @@ impl admin_server::Admin for Admin {
     async fn promote_learner(
         &self,
         request: Request<admin::PromoteLearnerRequest>,
-    ) -> Result<Response<admin::OperationStarted>, Status> {
+    ) -> Reply<admin::OperationStarted> {
         let (request, caller) =
             audited(request, |call| format!("region {} on store {}", call.region_id, call.store_id));
         let change = RegionChange::PromoteLearner(StoreId(request.store_id));
@@ -347,17 +341,14 @@ impl admin_server::Admin for Admin {
     async fn remove_peer(
         &self,
         request: Request<admin::RemovePeerRequest>,
-    ) -> Result<Response<admin::OperationStarted>, Status> {
+    ) -> Reply<admin::OperationStarted> {
         let (request, caller) =
             audited(request, |call| format!("region {} on store {}", call.region_id, call.store_id));
         let change = RegionChange::RemovePeer(StoreId(request.store_id));
         self.change_region(&caller, request.region_id, change, request.terms).await
     }
 
-    async fn move_peers(
-        &self,
-        request: Request<admin::MovePeersRequest>,
-    ) -> Result<Response<admin::OperationStarted>, Status> {
+    async fn move_peers(&self, request: Request<admin::MovePeersRequest>) -> Reply<admin::OperationStarted> {
         let (request, caller) =
             audited(request, |call| format!("region {} to stores {:?}", call.region_id, call.store_ids));
         let store_ids = request.store_ids.into_iter().map(StoreId).collect();
@@ -368,7 +359,7 @@ impl admin_server::Admin for Admin {
     async fn split_region(
         &self,
         request: Request<admin::SplitRegionRequest>,
-    ) -> Result<Response<admin::SplitRegionResponse>, Status> {
+    ) -> Reply<admin::SplitRegionResponse> {
         let (request, caller) = audited(request, |call| format!("region {}", call.region_id));
         let (key_mode, pin) = (self.running()?.key_mode, self.pin_time(request.pin)?);
         let at = match (request.split_keys, request.is_at_middle, request.part_count) {
@@ -401,7 +392,7 @@ impl admin_server::Admin for Admin {
     async fn merge_regions(
         &self,
         request: Request<admin::MergeRegionsRequest>,
-    ) -> Result<Response<admin::OperationStarted>, Status> {
+    ) -> Reply<admin::OperationStarted> {
         let (request, caller) =
             audited(request, |call| format!("region {} and region {}", call.region_id, call.neighbour_id));
         self.change_region(
@@ -413,10 +404,7 @@ impl admin_server::Admin for Admin {
         .await
     }
 
-    async fn pin_regions(
-        &self,
-        request: Request<wire::PinRegions>,
-    ) -> Result<Response<wire::PinRegionsResponse>, Status> {
+    async fn pin_regions(&self, request: Request<wire::PinRegions>) -> Reply<wire::PinRegionsResponse> {
         let (request, caller) = audited(request, pins_target);
         // An older placement leader would not answer.
         PinTime::UntilReleased
@@ -431,7 +419,7 @@ impl admin_server::Admin for Admin {
     async fn compact_region(
         &self,
         request: Request<admin::CompactRegionRequest>,
-    ) -> Result<Response<admin::CompactRegionResponse>, Status> {
+    ) -> Reply<admin::CompactRegionResponse> {
         let (request, _) = audited(request, |call| format!("region {}", call.region_id));
         let (responder, receiver) = responder();
         self.running()?.store.compact(RegionId(request.region_id), responder);
@@ -440,19 +428,13 @@ impl admin_server::Admin for Admin {
         Ok(Response::new(admin::CompactRegionResponse { dropped_entry_count }))
     }
 
-    async fn verify_region(
-        &self,
-        request: Request<wire::VerifyRegion>,
-    ) -> Result<Response<wire::Verification>, Status> {
+    async fn verify_region(&self, request: Request<wire::VerifyRegion>) -> Reply<wire::Verification> {
         let wire::VerifyRegion { region_id, since_millis } = request.into_inner();
         let request = VerifyRegion { region_id: RegionId(region_id), since: WallTime(since_millis) };
         Ok(Response::new(self.call(request).await?.into()))
     }
 
-    async fn reclaim(
-        &self,
-        request: Request<admin::ReclaimRequest>,
-    ) -> Result<Response<admin::ReclaimResponse>, Status> {
+    async fn reclaim(&self, request: Request<admin::ReclaimRequest>) -> Reply<admin::ReclaimResponse> {
         let (request, _) = audited(request, |call| {
             format!(
                 "store {}{}",
@@ -468,29 +450,20 @@ impl admin_server::Admin for Admin {
         Ok(Response::new(admin::ReclaimResponse {}))
     }
 
-    async fn allocate_ids(
-        &self,
-        request: Request<wire::AllocateIds>,
-    ) -> Result<Response<wire::AllocateIdsResponse>, Status> {
+    async fn allocate_ids(&self, request: Request<wire::AllocateIds>) -> Reply<wire::AllocateIdsResponse> {
         let count = request.into_inner().count;
         let first_id = self.call(AllocateIds { count }).await?;
         Ok(Response::new(wire::AllocateIdsResponse { first_id, count }))
     }
 
-    async fn drain(
-        &self,
-        request: Request<admin::DrainRequest>,
-    ) -> Result<Response<admin::OperationStarted>, Status> {
+    async fn drain(&self, request: Request<admin::DrainRequest>) -> Reply<admin::OperationStarted> {
         let (request, caller) = audited(request, drain_target);
         let state = if request.is_undone { StoreState::Up } else { StoreState::Draining };
         let operation_id = self.set_store_state(&caller, StoreId(request.store_id), state).await?;
         Ok(Response::new(admin::OperationStarted { operation_id }))
     }
 
-    async fn resign(
-        &self,
-        request: Request<admin::DrainRequest>,
-    ) -> Result<Response<admin::OperationStarted>, Status> {
+    async fn resign(&self, request: Request<admin::DrainRequest>) -> Reply<admin::OperationStarted> {
         let (request, caller) = audited(request, drain_target);
         let running = self.running_as(request.store_id)?;
         let noted = if request.is_undone {
@@ -510,7 +483,7 @@ impl admin_server::Admin for Admin {
     async fn forget_store(
         &self,
         request: Request<admin::ForgetStoreRequest>,
-    ) -> Result<Response<admin::ForgetStoreResponse>, Status> {
+    ) -> Reply<admin::ForgetStoreResponse> {
         let (request, caller) = audited(request, |call| format!("store {}", call.store_id));
         let store_id = StoreId(request.store_id);
         self.call(SetStoreState { store_id, state: StoreState::Removed, author: caller.name().to_owned() })
@@ -518,10 +491,7 @@ impl admin_server::Admin for Admin {
         Ok(Response::new(admin::ForgetStoreResponse {}))
     }
 
-    async fn introduce(
-        &self,
-        request: Request<admin::IntroduceRequest>,
-    ) -> Result<Response<admin::IntroduceResponse>, Status> {
+    async fn introduce(&self, request: Request<admin::IntroduceRequest>) -> Reply<admin::IntroduceResponse> {
         let (request, _) = audited(request, |call| format!("{} addresses", call.addresses.len()));
         if request.addresses.len() > INTRODUCED_MAX {
             return Err(Status::invalid_argument(format!(
@@ -534,7 +504,7 @@ impl admin_server::Admin for Admin {
     async fn set_balancing(
         &self,
         request: Request<admin::SetBalancingRequest>,
-    ) -> Result<Response<admin::SetBalancingResponse>, Status> {
+    ) -> Reply<admin::SetBalancingResponse> {
         let (request, caller) = audited(request, |call| format!("balancing = {}", call.is_balancing));
         let is_balancing = Some(request.is_balancing);
         self.call(ChangeSettings {
@@ -549,16 +519,13 @@ impl admin_server::Admin for Admin {
     async fn change_settings(
         &self,
         request: Request<wire::ChangeSettings>,
-    ) -> Result<Response<admin::ChangeSettingsResponse>, Status> {
+    ) -> Reply<admin::ChangeSettingsResponse> {
         let (request, caller) = audited(request, settings_target);
         self.call(settings::checked(&self.state, &caller, request).await?).await?;
         Ok(Response::new(admin::ChangeSettingsResponse {}))
     }
 
-    async fn rehearse(
-        &self,
-        request: Request<wire::Rehearse>,
-    ) -> Result<Response<wire::RehearseResponse>, Status> {
+    async fn rehearse(&self, request: Request<wire::Rehearse>) -> Reply<wire::RehearseResponse> {
         let (request, caller) = audited(request, |_| "(dry run)".to_owned());
         self.call(settings::rehearsal(&self.state, &caller, request).await?).await?;
         Ok(Response::new(wire::RehearseResponse {}))
@@ -567,7 +534,7 @@ impl admin_server::Admin for Admin {
     async fn finalize_upgrade(
         &self,
         request: Request<wire::FinalizeUpgrade>,
-    ) -> Result<Response<wire::FinalizeUpgradeResponse>, Status> {
+    ) -> Reply<wire::FinalizeUpgradeResponse> {
         let (request, caller) = audited(request, |call| format!("version {}", call.version));
         let version = ClusterVersion(request.version);
         if !version.is_known() {
@@ -583,7 +550,7 @@ impl admin_server::Admin for Admin {
     async fn list_operations(
         &self,
         request: Request<admin::ListOperationsRequest>,
-    ) -> Result<Response<admin::ListOperationsResponse>, Status> {
+    ) -> Reply<admin::ListOperationsResponse> {
         let request = request.into_inner();
         let running = self.running()?;
         let filter = OperationFilter {
@@ -599,7 +566,7 @@ impl admin_server::Admin for Admin {
     async fn cancel_operation(
         &self,
         request: Request<admin::CancelOperationRequest>,
-    ) -> Result<Response<admin::CancelOperationResponse>, Status> {
+    ) -> Reply<admin::CancelOperationResponse> {
         let (request, caller) = audited(request, |call| format!("operation {}", call.operation_id));
         let (running, operation_id) = (self.running()?, request.operation_id);
         match drains::find_store(running, operation_id).await.map_err(status_of)? {
@@ -612,7 +579,7 @@ impl admin_server::Admin for Admin {
     async fn register_store(
         &self,
         request: Request<wire::RegisterStore>,
-    ) -> Result<Response<wire::RegisterStoreResponse>, Status> {
+    ) -> Reply<wire::RegisterStoreResponse> {
         let (request, caller) = audited(request, |call| {
             call.store.iter().map(|row| format!("the store at {}", row.address)).collect()
         });

@@ -23,6 +23,7 @@ use crate::{
     local_rows::LocalRows,
     operator::visit_regions,
     service::limits::{FORWARD_TIMEOUT, SURVEY_BYTES_MAX},
+    service::status::Reply,
     state::{Running, State},
 };
 
@@ -135,20 +136,14 @@ impl Recovery {
 
 #[tonic::async_trait]
 impl recovery_server::Recovery for Recovery {
-    async fn plan(
-        &self,
-        request: Request<admin::PlanRequest>,
-    ) -> Result<Response<admin::RecoveryPlan>, Status> {
+    async fn plan(&self, request: Request<admin::PlanRequest>) -> Reply<admin::RecoveryPlan> {
         let named: Vec<_> = request.into_inner().lost_store_ids.into_iter().map(StoreId).collect();
         let surveys = self.survey_all().await?.surveys;
         let plan = recovery::plan(self.running()?.ident.cluster_id, &surveys, &named).map_err(refused)?;
         Ok(Response::new(plan.into()))
     }
 
-    async fn advance(
-        &self,
-        request: Request<admin::RecoveryPlan>,
-    ) -> Result<Response<admin::AdvanceResponse>, Status> {
+    async fn advance(&self, request: Request<admin::RecoveryPlan>) -> Reply<admin::AdvanceResponse> {
         let (request, _) = audited(request, |plan| format!("lost stores {:?}", plan.lost_store_ids));
         let plan = RecoveryPlan::try_from(request).map_err(refused)?;
         let survivors = self.survey_all().await?;
@@ -160,10 +155,7 @@ impl recovery_server::Recovery for Recovery {
         }))
     }
 
-    async fn verify(
-        &self,
-        _: Request<admin::VerifyRequest>,
-    ) -> Result<Response<admin::VerifyResponse>, Status> {
+    async fn verify(&self, _: Request<admin::VerifyRequest>) -> Reply<admin::VerifyResponse> {
         let coverage = recovery::coverage(&self.survey_all().await?.surveys);
         Ok(Response::new(admin::VerifyResponse {
             serving_count: coverage.serving_count as u64,
@@ -172,7 +164,7 @@ impl recovery_server::Recovery for Recovery {
         }))
     }
 
-    async fn survey(&self, _: Request<admin::SurveyRequest>) -> Result<Response<admin::StoreSurvey>, Status> {
+    async fn survey(&self, _: Request<admin::SurveyRequest>) -> Reply<admin::StoreSurvey> {
         let running = self.running()?;
         let (store, book) = (running.store.clone(), self.0.book.records());
         let survey = spawn_blocking(move || store.survey(book)).await.map_err(unavailable)?;
@@ -187,10 +179,7 @@ impl recovery_server::Recovery for Recovery {
         Ok(Response::new(survey.into()))
     }
 
-    async fn order(
-        &self,
-        request: Request<admin::RecoveryOrder>,
-    ) -> Result<Response<admin::OrderResponse>, Status> {
+    async fn order(&self, request: Request<admin::RecoveryOrder>) -> Reply<admin::OrderResponse> {
         let (request, _) = audited(request, |order| format!("store {}", order.store_id));
         let (order, running @ Running { ident, store, .. }) = (request, self.running()?);
         if (order.cluster_id, order.store_id) != (ident.cluster_id.0, ident.store_id.0) {

@@ -6,7 +6,7 @@ use proto::{etcdserverpb as wire, meta_storagepb::KeyValue};
 use tonic::{Request, Response, Status};
 
 use super::convert::member;
-use crate::state::State;
+use crate::{service::status::Reply, state::State};
 
 /// The key of the safe point. A keyspace puts a prefix before it.
 const SAFE_POINT_KEY: &[u8] = b"/tidb/store/gcworker/saved_safe_point";
@@ -21,10 +21,7 @@ impl Etcd {
 
 #[tonic::async_trait]
 impl wire::kv_server::Kv for Etcd {
-    async fn range(
-        &self,
-        request: Request<wire::RangeRequest>,
-    ) -> Result<Response<wire::RangeResponse>, Status> {
+    async fn range(&self, request: Request<wire::RangeRequest>) -> Reply<wire::RangeResponse> {
         let key = request.into_inner().key;
         let value = self.0.access.settings.borrow().safe_points.txn.to_string().into();
         let found = key.ends_with(SAFE_POINT_KEY).then(|| KeyValue { key, value, ..KeyValue::default() });
@@ -38,10 +35,7 @@ impl wire::kv_server::Kv for Etcd {
 
 #[tonic::async_trait]
 impl wire::cluster_server::Cluster for Etcd {
-    async fn member_list(
-        &self,
-        _: Request<wire::MemberListRequest>,
-    ) -> Result<Response<wire::MemberListResponse>, Status> {
+    async fn member_list(&self, _: Request<wire::MemberListRequest>) -> Reply<wire::MemberListResponse> {
         // A client replaces its addresses with these, and never recovers from an empty list.
         let ident = &self.0.started()?.ident;
         let others =

@@ -10,11 +10,12 @@ use proto::{
     pdpb::{Error, ErrorType},
 };
 use tokio::time::timeout;
-use tonic::{Request, Response, Status};
+use tonic::{Request, Response};
 use types::{ClusterSettings, KeyMode};
 
 use crate::{
     service::pd::{check_cluster, convert::header},
+    service::status::Reply,
     state::State,
 };
 
@@ -41,10 +42,7 @@ impl Keyspace {
 
 #[tonic::async_trait]
 impl keyspace_server::Keyspace for Keyspace {
-    async fn load_keyspace(
-        &self,
-        request: Request<LoadKeyspaceRequest>,
-    ) -> Result<Response<LoadKeyspaceResponse>, Status> {
+    async fn load_keyspace(&self, request: Request<LoadKeyspaceRequest>) -> Reply<LoadKeyspaceResponse> {
         let running = self.state.started()?;
         let request = request.into_inner();
         check_cluster(running, request.header.as_ref())?;
@@ -70,7 +68,7 @@ impl keyspace_server::Keyspace for Keyspace {
     async fn get_all_keyspaces(
         &self,
         request: Request<GetAllKeyspacesRequest>,
-    ) -> Result<Response<GetAllKeyspacesResponse>, Status> {
+    ) -> Reply<GetAllKeyspacesResponse> {
         let running = self.state.started()?;
         let request = request.into_inner();
         check_cluster(running, request.header.as_ref())?;

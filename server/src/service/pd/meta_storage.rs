@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use proto::meta_storagepb::{GetRequest, GetResponse, ResponseHeader, meta_storage_server};
-use tonic::{Request, Response, Status};
+use tonic::{Request, Response};
 
-use crate::state::State;
+use crate::{service::status::Reply, state::State};
 
 pub(crate) struct MetaStorage {
     state: Arc<State>,
@@ -19,7 +19,7 @@ impl MetaStorage {
 
 #[tonic::async_trait]
 impl meta_storage_server::MetaStorage for MetaStorage {
-    async fn get(&self, _: Request<GetRequest>) -> Result<Response<GetResponse>, Status> {
+    async fn get(&self, _: Request<GetRequest>) -> Reply<GetResponse> {
         let running = self.state.started()?;
         let header = ResponseHeader { cluster_id: running.ident.cluster_id.0, revision: 1 };
         Ok(Response::new(GetResponse { header: Some(header), ..GetResponse::default() }))

@@ -35,7 +35,7 @@ use crate::{
     service::{
         deadline::time_of,
         limits::{QUERY_ROUNDS_MAX, REGION_QUERIES_MAX, SCATTER_TIMEOUT, SPLIT_TIMEOUT},
-        status::status_of,
+        status::{Reply, status_of},
     },
     state::{Running, State},
 };
@@ -62,7 +62,7 @@ impl Pd {
         &self,
         header: Option<&pdpb::RequestHeader>,
         find: FindRegion,
-    ) -> Result<Response<pdpb::GetRegionResponse>, Status> {
+    ) -> Reply<pdpb::GetRegionResponse> {
         let running = self.running(header)?;
         let route = running.call(find).await.map_err(status_of)?;
         Ok(Response::new(region_response(self::header(running.ident.cluster_id), route)))
@@ -86,7 +86,7 @@ impl pd_server::Pd for Pd {
     async fn get_members(
         &self,
         request: Request<pdpb::GetMembersRequest>,
-    ) -> Result<Response<pdpb::GetMembersResponse>, Status> {
+    ) -> Reply<pdpb::GetMembersResponse> {
         let caller = Caller::of(&request);
         let running = self.running(request.into_inner().header.as_ref())?;
         let cluster = running.call(GetCluster).await.map_err(status_of)?;
@@ -110,10 +110,7 @@ impl pd_server::Pd for Pd {
         Ok(answer)
     }
 
-    async fn tso(
-        &self,
-        request: Request<Streaming<pdpb::TsoRequest>>,
-    ) -> Result<Response<Self::TsoStream>, Status> {
+    async fn tso(&self, request: Request<Streaming<pdpb::TsoRequest>>) -> Reply<Self::TsoStream> {
         let state = Arc::clone(&self.state);
         let answers = stream::unfold((state, request.into_inner()), |(state, mut requests)| async move {
             let request = match requests.message().await {
@@ -127,10 +124,7 @@ impl pd_server::Pd for Pd {
         Ok(Response::new(Box::pin(until_error(answers))))
     }
 
-    async fn get_region(
-        &self,
-        request: Request<pdpb::GetRegionRequest>,
-    ) -> Result<Response<pdpb::GetRegionResponse>, Status> {
+    async fn get_region(&self, request: Request<pdpb::GetRegionRequest>) -> Reply<pdpb::GetRegionResponse> {
         let request = request.into_inner();
         self.find_region(request.header.as_ref(), FindRegion::ByKey(request.region_key)).await
     }
@@ -138,7 +132,7 @@ impl pd_server::Pd for Pd {
     async fn get_prev_region(
         &self,
         request: Request<pdpb::GetRegionRequest>,
-    ) -> Result<Response<pdpb::GetRegionResponse>, Status> {
+    ) -> Reply<pdpb::GetRegionResponse> {
         let request = request.into_inner();
         self.find_region(request.header.as_ref(), FindRegion::BeforeKey(request.region_key)).await
     }
@@ -146,7 +140,7 @@ impl pd_server::Pd for Pd {
     async fn get_region_by_id(
         &self,
         request: Request<pdpb::GetRegionByIdRequest>,
-    ) -> Result<Response<pdpb::GetRegionResponse>, Status> {
+    ) -> Reply<pdpb::GetRegionResponse> {
         let request = request.into_inner();
         self.find_region(request.header.as_ref(), FindRegion::ById(RegionId(request.region_id))).await
     }
@@ -154,7 +148,7 @@ impl pd_server::Pd for Pd {
     async fn scan_regions(
         &self,
         request: Request<pdpb::ScanRegionsRequest>,
-    ) -> Result<Response<pdpb::ScanRegionsResponse>, Status> {
+    ) -> Reply<pdpb::ScanRegionsResponse> {
         let request = request.into_inner();
         let running = self.running(request.header.as_ref())?;
         let range = KeyRange { start_key: request.start_key, end_key: request.end_key };
@@ -173,7 +167,7 @@ impl pd_server::Pd for Pd {
     async fn batch_scan_regions(
         &self,
         request: Request<pdpb::BatchScanRegionsRequest>,
-    ) -> Result<Response<pdpb::BatchScanRegionsResponse>, Status> {
+    ) -> Reply<pdpb::BatchScanRegionsResponse> {
         let request = request.into_inner();
         let running = self.running(request.header.as_ref())?;
         let ranges = request.ranges.into_iter();
@@ -189,7 +183,7 @@ impl pd_server::Pd for Pd {
     async fn query_region(
         &self,
         request: Request<Streaming<pdpb::QueryRegionRequest>>,
-    ) -> Result<Response<Self::QueryRegionStream>, Status> {
+    ) -> Reply<Self::QueryRegionStream> {
         let state = Arc::clone(&self.state);
         let answers = stream::unfold((state, request.into_inner()), |(state, mut requests)| async move {
             let request = match requests.message().await {
@@ -203,10 +197,7 @@ impl pd_server::Pd for Pd {
         Ok(Response::new(Box::pin(until_error(answers))))
     }
 
-    async fn get_store(
-        &self,
-        request: Request<pdpb::GetStoreRequest>,
-    ) -> Result<Response<pdpb::GetStoreResponse>, Status> {
+    async fn get_store(&self, request: Request<pdpb::GetStoreRequest>) -> Reply<pdpb::GetStoreResponse> {
         let request = request.into_inner();
         let running = self.running(request.header.as_ref())?;
         let cluster_id = running.ident.cluster_id;
@@ -230,7 +221,7 @@ impl pd_server::Pd for Pd {
     async fn get_all_stores(
         &self,
         request: Request<pdpb::GetAllStoresRequest>,
-    ) -> Result<Response<pdpb::GetAllStoresResponse>, Status> {
+    ) -> Reply<pdpb::GetAllStoresResponse> {
         let request = request.into_inner();
         let running = self.running(request.header.as_ref())?;
         let all = GetAllStores { has_removed: !request.exclude_tombstone_stores };
@@ -243,7 +234,7 @@ impl pd_server::Pd for Pd {
     async fn get_cluster_info(
         &self,
         request: Request<pdpb::GetClusterInfoRequest>,
-    ) -> Result<Response<pdpb::GetClusterInfoResponse>, Status> {
+    ) -> Reply<pdpb::GetClusterInfoResponse> {
         let running = self.running(request.into_inner().header.as_ref())?;
         Ok(Response::new(pdpb::GetClusterInfoResponse {
             header: Some(header(running.ident.cluster_id)),
@@ -255,7 +246,7 @@ impl pd_server::Pd for Pd {
     async fn split_regions(
         &self,
         request: Request<pdpb::SplitRegionsRequest>,
-    ) -> Result<Response<pdpb::SplitRegionsResponse>, Status> {
+    ) -> Reply<pdpb::SplitRegionsResponse> {
         let time = time_of(request.metadata(), SPLIT_TIMEOUT);
         let (request, _) = audited(request, |call| format!("the regions at {} keys", call.split_keys.len()));
         let running = self.running(request.header.as_ref())?;
@@ -270,7 +261,7 @@ impl pd_server::Pd for Pd {
     async fn scatter_region(
         &self,
         request: Request<pdpb::ScatterRegionRequest>,
-    ) -> Result<Response<pdpb::ScatterRegionResponse>, Status> {
+    ) -> Reply<pdpb::ScatterRegionResponse> {
         let time = time_of(request.metadata(), SCATTER_TIMEOUT);
         let (request, _) = audited(request, |call| format!("{} regions", call.regions_id.len().max(1)));
         let running = self.running(request.header.as_ref())?;
@@ -295,7 +286,7 @@ impl pd_server::Pd for Pd {
     async fn split_and_scatter_regions(
         &self,
         request: Request<pdpb::SplitAndScatterRegionsRequest>,
-    ) -> Result<Response<pdpb::SplitAndScatterRegionsResponse>, Status> {
+    ) -> Reply<pdpb::SplitAndScatterRegionsResponse> {
         let (time, began) = (time_of(request.metadata(), SPLIT_TIMEOUT), Instant::now());
         let (request, _) = audited(request, |call| format!("the regions at {} keys", call.split_keys.len()));
         let running = self.running(request.header.as_ref())?;
@@ -320,7 +311,7 @@ impl pd_server::Pd for Pd {
     async fn get_operator(
         &self,
         request: Request<pdpb::GetOperatorRequest>,
-    ) -> Result<Response<pdpb::GetOperatorResponse>, Status> {
+    ) -> Reply<pdpb::GetOperatorResponse> {
         let request = request.into_inner();
         let running = self.running(request.header.as_ref())?;
         let cluster_id = running.ident.cluster_id;
@@ -335,10 +326,7 @@ impl pd_server::Pd for Pd {
         }))
     }
 
-    async fn get_min_ts(
-        &self,
-        request: Request<pdpb::GetMinTsRequest>,
-    ) -> Result<Response<pdpb::GetMinTsResponse>, Status> {
+    async fn get_min_ts(&self, request: Request<pdpb::GetMinTsRequest>) -> Reply<pdpb::GetMinTsResponse> {
         let call =
             pdpb::TsoRequest { header: request.into_inner().header, count: 1, dc_location: String::new() };
         let pdpb::TsoResponse { header, timestamp, .. } = give_timestamps(&self.state, &call).await?;
@@ -348,7 +336,7 @@ impl pd_server::Pd for Pd {
     async fn get_gc_safe_point(
         &self,
         request: Request<pdpb::GetGcSafePointRequest>,
-    ) -> Result<Response<pdpb::GetGcSafePointResponse>, Status> {
+    ) -> Reply<pdpb::GetGcSafePointResponse> {
         let (caller, request) = (Caller::of(&request), request.into_inner());
         let running = self.running(request.header.as_ref())?;
         let safe_point = safe_points::advance(running, &caller, 0).await?.txn.0;
@@ -361,7 +349,7 @@ impl pd_server::Pd for Pd {
     async fn update_gc_safe_point(
         &self,
         request: Request<pdpb::UpdateGcSafePointRequest>,
-    ) -> Result<Response<pdpb::UpdateGcSafePointResponse>, Status> {
+    ) -> Reply<pdpb::UpdateGcSafePointResponse> {
         let (caller, request) = (Caller::of(&request), request.into_inner());
         let running = self.running(request.header.as_ref())?;
         let new_safe_point = safe_points::advance(running, &caller, request.safe_point).await?.txn.0;
@@ -374,7 +362,7 @@ impl pd_server::Pd for Pd {
     async fn update_service_gc_safe_point(
         &self,
         request: Request<pdpb::UpdateServiceGcSafePointRequest>,
-    ) -> Result<Response<pdpb::UpdateServiceGcSafePointResponse>, Status> {
+    ) -> Reply<pdpb::UpdateServiceGcSafePointResponse> {
         let (caller, request) = (Caller::of(&request), request.into_inner());
         let running = self.running(request.header.as_ref())?;
         safe_points::update_service(running, &caller, request).await.map(Response::new)
@@ -383,7 +371,7 @@ impl pd_server::Pd for Pd {
     async fn get_gc_state(
         &self,
         request: Request<pdpb::GetGcStateRequest>,
-    ) -> Result<Response<pdpb::GetGcStateResponse>, Status> {
+    ) -> Reply<pdpb::GetGcStateResponse> {
         let request = request.into_inner();
         let running = self.running(request.header.as_ref())?;
         // Every client asks again and again, so this store answers with what it knows.
@@ -402,7 +390,7 @@ impl pd_server::Pd for Pd {
     async fn advance_txn_safe_point(
         &self,
         request: Request<pdpb::AdvanceTxnSafePointRequest>,
-    ) -> Result<Response<pdpb::AdvanceTxnSafePointResponse>, Status> {
+    ) -> Reply<pdpb::AdvanceTxnSafePointResponse> {
         let (caller, request) = (Caller::of(&request), request.into_inner());
         let running = self.running(request.header.as_ref())?;
         let old_txn_safe_point = safe_points::advance(running, &caller, 0).await?.txn.0;
@@ -420,7 +408,7 @@ impl pd_server::Pd for Pd {
     async fn advance_gc_safe_point(
         &self,
         request: Request<pdpb::AdvanceGcSafePointRequest>,
-    ) -> Result<Response<pdpb::AdvanceGcSafePointResponse>, Status> {
+    ) -> Reply<pdpb::AdvanceGcSafePointResponse> {
         let (caller, request) = (Caller::of(&request), request.into_inner());
         let running = self.running(request.header.as_ref())?;
         let points = safe_points::advance(running, &caller, request.target).await?;

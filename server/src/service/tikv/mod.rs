@@ -36,6 +36,7 @@ use crate::{
     access::{Caller, Change, audited},
     listener::{Admitted, ConnectionMemory, HeldBytes, PendingRequests},
     service::deadline::{responder, timeout_of},
+    service::status::Reply,
     state::{Phase, Running, State},
     stats::requests::Method,
 };
@@ -71,7 +72,7 @@ impl Tikv {
         Ok((running, Gate { timeout, is_light, ..gate }, pending))
     }
 
-    async fn write<W: Write>(&self, request: Request<W>) -> Result<Response<W::Response>, Status> {
+    async fn write<W: Write>(&self, request: Request<W>) -> Reply<W::Response> {
         let (running, gate, _pending) = self.begin(&request)?;
         counter!(names::SERVER_REQUESTS, "method" => W::NAME).increment(1);
         let (caller, arrived) = (Caller::of(&request), Instant::now());
@@ -99,11 +100,11 @@ impl Tikv {
         Ok(Response::new(written::<W>(result, sign(token))))
     }
 
-    async fn finish<W: Write>(&self, request: Request<W>) -> Result<Response<W::Response>, Status> {
+    async fn finish<W: Write>(&self, request: Request<W>) -> Reply<W::Response> {
         self.write(request).await
     }
 
-    async fn read<R: Read>(&self, request: Request<R>) -> Result<Response<R::Response>, Status> {
+    async fn read<R: Read>(&self, request: Request<R>) -> Reply<R::Response> {
         let (running, gate, _pending) = self.begin(&request)?;
         counter!(names::SERVER_REQUESTS, "method" => R::NAME).increment(1);
         let mut held = memory_of(&request).hold(Account::Answers);
@@ -185,7 +186,7 @@ macro_rules! unary {
             async fn batch_commands(
                 &self,
                 request: Request<Streaming<proto::batch::Requests>>,
-            ) -> Result<Response<BatchStream>, Status> {
+            ) -> Reply<BatchStream> {
                 let (running, gate) = self.running(request.metadata())?;
                 let gate = Gate { client: ClientKind::of_stream(request.metadata()), ..gate };
                 let (memory, caller) = (memory_of(&request), Caller::of(&request));
@@ -200,7 +201,7 @@ macro_rules! unary {
             async fn split_region(
                 &self,
                 request: Request<wire::SplitRegionRequest>,
-            ) -> Result<Response<wire::SplitRegionResponse>, Status> {
+            ) -> Reply<wire::SplitRegionResponse> {
                 let (running, gate) = self.running(request.metadata())?;
                 counter!(names::SERVER_REQUESTS, "method" => "split_region").increment(1);
                 let (request, _) = audited(request, |call| {
@@ -212,7 +213,7 @@ macro_rules! unary {
             async fn unsafe_destroy_range(
                 &self,
                 request: Request<wire::UnsafeDestroyRangeRequest>,
-            ) -> Result<Response<wire::UnsafeDestroyRangeResponse>, Status> {
+            ) -> Reply<wire::UnsafeDestroyRangeResponse> {
                 let (_, gate, _pending) = self.begin(&request)?;
                 counter!(names::SERVER_REQUESTS, "method" => destroy::NAME).increment(1);
                 let change = Change::of(&request);
@@ -225,7 +226,7 @@ macro_rules! unary {
             async fn get_store_safe_ts(
                 &self,
                 _: Request<wire::StoreSafeTsRequest>,
-            ) -> Result<Response<wire::StoreSafeTsResponse>, Status> {
+            ) -> Reply<wire::StoreSafeTsResponse> {
                 Ok(Response::new(wire::StoreSafeTsResponse::default()))
             }
 
@@ -233,7 +234,7 @@ macro_rules! unary {
                 async fn $method(
                     &self,
                     request: Request<wire::$request>,
-                ) -> Result<Response<wire::$response>, Status> {
+                ) -> Reply<wire::$response> {
                     self.$kind(request).await
                 }
             )*
