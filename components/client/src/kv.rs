@@ -157,8 +157,7 @@ impl Client {
     ///
     /// If no store answers, or none belongs to a cluster yet.
     pub async fn connect_without_deadlines(addresses: &[String], options: Options) -> Result<Client> {
-        let mut driver = Driver::connect(addresses, options).await?;
-        driver.has_deadlines = false;
+        let driver = Driver::connect_without_deadlines(addresses, options).await?;
         Ok(Client { driver: Arc::new(driver), session: None })
     }
 

@@ -31,9 +31,8 @@ impl Loader {
         key_mode: KeyMode,
         owner: u64,
     ) -> Result<Loader> {
-        let mut driver = Driver::connect(addresses, options).await?;
+        let mut driver = Driver::connect_without_deadlines(addresses, options).await?;
         driver.owner = owner;
-        driver.has_deadlines = false;
         driver.has_keyspaces = key_mode == KeyMode::Keyspaces;
         Ok(Loader(Client { driver: Arc::new(driver), session: None }))
     }

@@ -119,6 +119,13 @@ pub(crate) struct Execution<D: Deref<Target = Driver>> {
 pub(crate) type SharedCalls = Arc<Mutex<SessionCalls>>;
 
 impl Driver {
+    /// Connects for a tool, whose attempts go on while they make progress.
+    pub(crate) async fn connect_without_deadlines(addresses: &[String], options: Options) -> Result<Driver> {
+        let mut driver = Driver::connect(addresses, options).await?;
+        driver.has_deadlines = false;
+        Ok(driver)
+    }
+
     /// Learns the cluster from the given addresses.
     pub(crate) async fn connect(addresses: &[String], mut options: Options) -> Result<Driver> {
         let joined = Placement::join(addresses, options.credentials.clone()).await;

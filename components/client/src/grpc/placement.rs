@@ -154,15 +154,15 @@ impl Placement {
     /// Returns the region at a position.
     pub(super) async fn region(&self, position: &Position) -> Result<Route, String> {
         let response = match position {
-            Position::At(key) => self.get_region(key.clone()).await?,
+            Position::At(key) => self.get_region(key.clone(), false).await?,
             // A key of this length and value lies in the last region, because no real key is greater.
             Position::Before(end) if end.is_empty() => {
-                self.get_region(Bytes::from_static(&[0xff; limits::KEY_BYTES_MAX + 1])).await?
+                self.get_region(Bytes::from_static(&[0xff; limits::KEY_BYTES_MAX + 1]), false).await?
             }
             Position::Before(end) => {
-                let response = self.get_region(end.clone()).await?;
+                let response = self.get_region(end.clone(), false).await?;
                 if response.region.as_ref().is_some_and(|region| region.start_key == *end) {
-                    self.get_prev_region(end.clone()).await?
+                    self.get_region(end.clone(), true).await?
                 } else {
                     response
                 }
@@ -288,24 +288,19 @@ impl Placement {
         store.ok_or_else(|| format!("placement has no address of store {store_id}"))
     }
 
-    async fn get_region(&self, key: Bytes) -> Result<pdpb::GetRegionResponse, String> {
+    /// Returns the region with a key, or the one before that region.
+    async fn get_region(&self, key: Bytes, is_previous: bool) -> Result<pdpb::GetRegionResponse, String> {
         let request = pdpb::GetRegionRequest { header: self.header(), region_key: key, need_buckets: false };
         let response = self
             .call(limits::PLACEMENT_TIMEOUT, |mut client| {
                 let request = request.clone();
-                async move { client.get_region(request).await }
-            })
-            .await?;
-        check_header(response.header.clone())?;
-        Ok(response)
-    }
-
-    async fn get_prev_region(&self, key: Bytes) -> Result<pdpb::GetRegionResponse, String> {
-        let request = pdpb::GetRegionRequest { header: self.header(), region_key: key, need_buckets: false };
-        let response = self
-            .call(limits::PLACEMENT_TIMEOUT, |mut client| {
-                let request = request.clone();
-                async move { client.get_prev_region(request).await }
+                async move {
+                    if is_previous {
+                        client.get_prev_region(request).await
+                    } else {
+                        client.get_region(request).await
+                    }
+                }
             })
             .await?;
         check_header(response.header.clone())?;

@@ -29,6 +29,8 @@ use types::{
     Epoch, Index, KeyRange, Outcome, PeerId, PeerIdentity, PeerRole, Region, RegionId, StoreId, Term, Token,
 };
 
+type Reply<T> = Result<tonic::Response<T>, tonic::Status>;
+
 pub const CLUSTER_ID: u64 = 77;
 
 /// The reaction of a store to the next command with a key, instead of carrying it out.

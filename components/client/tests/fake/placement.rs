@@ -7,7 +7,7 @@ use tokio_stream::Stream;
 use tonic::{Request, Response, Status, Streaming};
 use types::{Region, StoreId};
 
-use super::{CLUSTER_ID, Cluster, State};
+use super::{CLUSTER_ID, Cluster, Reply, State};
 
 pub struct Placement {
     pub cluster: Cluster,
@@ -48,7 +48,7 @@ macro_rules! unused {
             async fn get_members(
                 &self,
                 _request: Request<wire::GetMembersRequest>,
-            ) -> Result<Response<wire::GetMembersResponse>, Status> {
+            ) -> Reply<wire::GetMembersResponse> {
                 let state = self.cluster.state();
                 let member = |(id, address): (&StoreId, &String)| wire::Member {
                     name: id.to_string(),
@@ -63,7 +63,7 @@ macro_rules! unused {
             async fn get_region(
                 &self,
                 request: Request<wire::GetRegionRequest>,
-            ) -> Result<Response<wire::GetRegionResponse>, Status> {
+            ) -> Reply<wire::GetRegionResponse> {
                 let mut state = self.cluster.state();
                 state.lookup_count += 1;
                 let region = state.find(&request.get_ref().region_key).cloned();
@@ -73,7 +73,7 @@ macro_rules! unused {
             async fn scan_regions(
                 &self,
                 request: Request<wire::ScanRegionsRequest>,
-            ) -> Result<Response<wire::ScanRegionsResponse>, Status> {
+            ) -> Reply<wire::ScanRegionsResponse> {
                 self.hang_if_silent().await;
                 let request = request.into_inner();
                 let mut state = self.cluster.state();
@@ -96,7 +96,7 @@ macro_rules! unused {
             async fn get_region_by_id(
                 &self,
                 request: Request<wire::GetRegionByIdRequest>,
-            ) -> Result<Response<wire::GetRegionResponse>, Status> {
+            ) -> Reply<wire::GetRegionResponse> {
                 self.hang_if_silent().await;
                 let state = self.cluster.state();
                 let region = state.regions.iter().find(|region| region.id.0 == request.get_ref().region_id);
@@ -106,7 +106,7 @@ macro_rules! unused {
             async fn get_prev_region(
                 &self,
                 request: Request<wire::GetRegionRequest>,
-            ) -> Result<Response<wire::GetRegionResponse>, Status> {
+            ) -> Reply<wire::GetRegionResponse> {
                 let state = self.cluster.state();
                 let start_key = state.find(&request.get_ref().region_key).map(|region| region.range.start_key.clone());
                 let prev = state.regions.iter().find(|region| {
@@ -119,7 +119,7 @@ macro_rules! unused {
             async fn get_store(
                 &self,
                 request: Request<wire::GetStoreRequest>,
-            ) -> Result<Response<wire::GetStoreResponse>, Status> {
+            ) -> Reply<wire::GetStoreResponse> {
                 let id = request.get_ref().store_id;
                 let address = self.cluster.state().addresses.get(&StoreId(id)).cloned();
                 let store = address.map(|address| metapb::Store { id, address, ..metapb::Store::default() });
@@ -129,7 +129,7 @@ macro_rules! unused {
             async fn tso(
                 &self,
                 request: Request<Streaming<wire::TsoRequest>>,
-            ) -> Result<Response<Self::TsoStream>, Status> {
+            ) -> Reply<Self::TsoStream> {
                 self.hang_if_silent().await;
                 let count = request.into_inner().message().await?.expect("it asks for something").count;
                 let mut state = self.cluster.state();
@@ -142,11 +142,11 @@ macro_rules! unused {
             async fn query_region(
                 &self,
                 _request: Request<Streaming<wire::QueryRegionRequest>>,
-            ) -> Result<Response<Self::QueryRegionStream>, Status> {
+            ) -> Reply<Self::QueryRegionStream> {
                 Err(Status::unimplemented("query_region"))
             }
 
-            $(async fn $method(&self, _request: Request<$request>) -> Result<Response<$response>, Status> {
+            $(async fn $method(&self, _request: Request<$request>) -> Reply<$response> {
                 Err(Status::unimplemented(stringify!($method)))
             })*
         }

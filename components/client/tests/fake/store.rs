@@ -18,7 +18,7 @@ use tokio_stream::{Stream, StreamExt, wrappers::ReceiverStream};
 use tonic::{Request, Response, Status, Streaming};
 use types::{Answer, Command, KeyRange, Outcome, Query, StoreId};
 
-use super::{Cluster, Fault, State};
+use super::{Cluster, Fault, Reply, State};
 
 pub struct Store {
     pub id: StoreId,
@@ -42,7 +42,7 @@ macro_rules! unused {
             async fn batch_commands(
                 &self,
                 request: Request<Streaming<Requests>>,
-            ) -> Result<Response<Self::BatchCommandsStream>, Status> {
+            ) -> Reply<Self::BatchCommandsStream> {
                 let mut requests = request.into_inner();
                 let (sender, responses) = tokio::sync::mpsc::channel(16);
                 let (id, cluster) = (self.id, self.cluster.clone());
@@ -64,7 +64,7 @@ macro_rules! unused {
             async fn raw_compare_and_swap(
                 &self,
                 request: Request<wire::RawCasRequest>,
-            ) -> Result<Response<wire::RawCasResponse>, Status> {
+            ) -> Reply<wire::RawCasResponse> {
                 let mut request = request.into_inner();
                 let (key, context) = (request.key.clone(), request.context.take());
                 let stamp = stamp_of(context.as_ref());
@@ -90,7 +90,7 @@ macro_rules! unused {
             async fn raw_get_key_ttl(
                 &self,
                 request: Request<wire::RawGetKeyTtlRequest>,
-            ) -> Result<Response<wire::RawGetKeyTtlResponse>, Status> {
+            ) -> Reply<wire::RawGetKeyTtlResponse> {
                 let has_key = self.cluster.state().pairs.contains_key(&request.get_ref().key);
                 Ok(Response::new(Answer::Ttl(has_key.then_some(0)).try_into().unwrap()))
             }
@@ -98,7 +98,7 @@ macro_rules! unused {
             async fn split_region(
                 &self,
                 _: Request<wire::SplitRegionRequest>,
-            ) -> Result<Response<wire::SplitRegionResponse>, Status> {
+            ) -> Reply<wire::SplitRegionResponse> {
                 Err(Status::unimplemented("the client asks placement to split"))
             }
 
@@ -106,7 +106,7 @@ macro_rules! unused {
             async fn raw_checksum(
                 &self,
                 request: Request<wire::RawChecksumRequest>,
-            ) -> Result<Response<wire::RawChecksumResponse>, Status> {
+            ) -> Reply<wire::RawChecksumResponse> {
                 let delay = self.cluster.state().checksum_delay;
                 tokio::time::sleep(delay).await;
                 let mut request = request.into_inner();
@@ -126,59 +126,59 @@ macro_rules! unused {
             async fn raw_get(
                 &self,
                 _: Request<wire::RawGetRequest>,
-            ) -> Result<Response<wire::RawGetResponse>, Status> {
+            ) -> Reply<wire::RawGetResponse> {
                 Err(Status::unimplemented("the client batches"))
             }
             async fn raw_batch_get(
                 &self,
                 _: Request<wire::RawBatchGetRequest>,
-            ) -> Result<Response<wire::RawBatchGetResponse>, Status> {
+            ) -> Reply<wire::RawBatchGetResponse> {
                 Err(Status::unimplemented("the client batches"))
             }
             async fn raw_put(
                 &self,
                 _: Request<wire::RawPutRequest>,
-            ) -> Result<Response<wire::RawPutResponse>, Status> {
+            ) -> Reply<wire::RawPutResponse> {
                 Err(Status::unimplemented("the client batches"))
             }
             async fn raw_batch_put(
                 &self,
                 _: Request<wire::RawBatchPutRequest>,
-            ) -> Result<Response<wire::RawBatchPutResponse>, Status> {
+            ) -> Reply<wire::RawBatchPutResponse> {
                 Err(Status::unimplemented("the client batches"))
             }
             async fn raw_delete(
                 &self,
                 _: Request<wire::RawDeleteRequest>,
-            ) -> Result<Response<wire::RawDeleteResponse>, Status> {
+            ) -> Reply<wire::RawDeleteResponse> {
                 Err(Status::unimplemented("the client batches"))
             }
             async fn raw_batch_delete(
                 &self,
                 _: Request<wire::RawBatchDeleteRequest>,
-            ) -> Result<Response<wire::RawBatchDeleteResponse>, Status> {
+            ) -> Reply<wire::RawBatchDeleteResponse> {
                 Err(Status::unimplemented("the client batches"))
             }
             async fn raw_scan(
                 &self,
                 _: Request<wire::RawScanRequest>,
-            ) -> Result<Response<wire::RawScanResponse>, Status> {
+            ) -> Reply<wire::RawScanResponse> {
                 Err(Status::unimplemented("the client batches"))
             }
             async fn raw_delete_range(
                 &self,
                 _: Request<wire::RawDeleteRangeRequest>,
-            ) -> Result<Response<wire::RawDeleteRangeResponse>, Status> {
+            ) -> Reply<wire::RawDeleteRangeResponse> {
                 Err(Status::unimplemented("the client batches"))
             }
             async fn raw_batch_scan(
                 &self,
                 _: Request<wire::RawBatchScanRequest>,
-            ) -> Result<Response<wire::RawBatchScanResponse>, Status> {
+            ) -> Reply<wire::RawBatchScanResponse> {
                 Err(Status::unimplemented("the client batches"))
             }
 
-            $(async fn $method(&self, _: Request<wire::$request>) -> Result<Response<wire::$response>, Status> {
+            $(async fn $method(&self, _: Request<wire::$request>) -> Reply<wire::$response> {
                 Err(Status::unimplemented(stringify!($method)))
             })*
         }
