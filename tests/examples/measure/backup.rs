@@ -56,7 +56,7 @@ pub(crate) async fn measure_cuts(options: &CutOptions, summary: &mut Summary) ->
             let seconds = newest(cluster)?["writes_waited_seconds"].as_f64().context("no wait")?;
             waits.push(Duration::from_secs_f64(seconds));
         }
-        let (attempts, waits) = (holds().await? - before, Figures::from_iter(waits));
+        let (attempts, waits) = (holds().await? - before, Figures(waits.into_iter().collect()));
         summary.add(
             format!("cuts of {} regions at {percent} % of the capacity", options.regions),
             format!("{} of {attempts} are valid; writes wait {waits}", options.runs),

@@ -1,18 +1,18 @@
 //! The costs of sessions and of TLS. They are smaller than the drift of a shared machine, so both sides take many short
 //! turns, and only neighbouring turns are compared.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use anyhow::Result;
-use bytes::Bytes;
+use anyhow::{Result, anyhow};
+use bench::PlainLoad;
 use client::Client;
-use futures::future::try_join_all;
 use tests::Cluster;
 use types::Random;
 
-use crate::figures::Summary;
+use crate::{figures::Summary, testbed::spell};
 
 const KEY_COUNT: u64 = 20_000;
+const VALUE_BYTES: usize = 256;
 const IN_FLIGHT: usize = 512;
 const TURN: Duration = Duration::from_millis(100);
 const WARM_UP: Duration = Duration::from_secs(2);
@@ -40,7 +40,7 @@ pub(crate) async fn measure(options: &Options, summary: &mut Summary) -> Result<
     without.retry.has_sessions = false;
     let sides = [Client::connect_with(&plain.addresses(), without).await?, plain.client().await?];
     summary.add("sessions, puts", compare(&sides, true, options.turns).await?);
-    sides[0].split((1..1_000).map(|part| key(part * KEY_COUNT / 1_000))).await?;
+    sides[0].split((1..1_000).map(|part| spell(part * u128::from(KEY_COUNT) / 1_000))).await?;
     plain.whole(3).await?;
     summary.add("sessions, puts over 1,000 regions", compare(&sides, true, options.turns).await?);
     Ok(())
@@ -49,17 +49,16 @@ pub(crate) async fn measure(options: &Options, summary: &mut Summary) -> Result<
 /// Returns the medians of both throughputs, and the median ratio with its 95 % confidence interval. A mean would depend on
 /// the few turns that meet a flush.
 async fn compare(sides: &[Client; 2], is_put: bool, turns: u32) -> Result<String> {
+    let mut load = PlainLoad::random(if is_put { 0.0 } else { 1.0 }, KEY_COUNT, VALUE_BYTES);
     for side in sides {
-        drive(side, is_put, WARM_UP, 0).await?;
+        drive(&mut load, side, WARM_UP).await?;
     }
     let (mut random, mut rates) = (Random::new(1), Vec::new());
     for _ in 0..turns {
         // A fixed order could fall into step with the stores' flushes.
         let (first, mut pair) = (random.place(2), [0.0; 2]);
         for at in [first, 1 - first] {
-            let began = Instant::now();
-            let count = drive(&sides[at], is_put, TURN, random.draw()).await?;
-            pair[at] = count as f64 / began.elapsed().as_secs_f64();
+            pair[at] = drive(&mut load, &sides[at], TURN).await?;
         }
         rates.push(pair);
     }
@@ -79,29 +78,8 @@ async fn compare(sides: &[Client; 2], is_put: bool, turns: u32) -> Result<String
     ))
 }
 
-/// Keeps calls under way for a time, and returns their number.
-async fn drive(client: &Client, is_put: bool, length: Duration, seed: u64) -> Result<u64> {
-    let (end, mut seeds) = (Instant::now() + length, Random::new(seed));
-    let workers =
-        (0..IN_FLIGHT).map(|_| tokio::spawn(work(client.clone(), is_put, end, Random::new(seeds.draw()))));
-    try_join_all(workers).await?.into_iter().sum()
-}
-
-/// Calls until `end`, and returns the number of calls.
-async fn work(client: Client, is_put: bool, end: Instant, mut random: Random) -> Result<u64> {
-    let (value, mut count): (Bytes, _) = ((0..32).flat_map(|_| random.draw().to_le_bytes()).collect(), 0);
-    while Instant::now() < end {
-        let key = key(random.below(KEY_COUNT));
-        if is_put {
-            client.put(key, value.clone()).await?
-        } else {
-            drop(client.get(key).await?)
-        }
-        count += 1;
-    }
-    Ok(count)
-}
-
-fn key(number: u64) -> String {
-    format!("{number:016}")
+/// Keeps requests in flight for a time, and returns their rate.
+async fn drive(load: &mut PlainLoad, client: &Client, length: Duration) -> Result<f64> {
+    let throughput = load.run(client, IN_FLIGHT, length, |_| {}).await;
+    throughput.first_error.map_or(Ok(throughput.per_second), |error| Err(anyhow!(error)))
 }

@@ -38,12 +38,14 @@ pub(crate) async fn measure(Options { regions, seconds, page }: &Options) -> Res
     let folder = tempfile::tempdir()?;
     let mut table =
         header("load | regions | per second | p99 | CPU per request | messages per request | warnings");
+    let mut run = Value::Null;
     for (name, flags) in LOADS {
         let sweep = systems::report("Sheaf", &format!("{line} {flags}")).await?;
         fs::write(folder.path().join(name), sweep.to_string())?;
         let points = sweep["points"].as_array().context("a sweep has points")?;
         table
             .extend(points.iter().enumerate().map(|(at, point)| row(if at == 0 { name } else { "" }, point)));
+        run = sweep["points"][0]["runs"][0].clone();
         println!("measured: {name}");
     }
     let mut report = tests::Verb::command()?;
@@ -51,7 +53,7 @@ pub(crate) async fn measure(Options { regions, seconds, page }: &Options) -> Res
     let drawn =
         report.arg("--svg").arg(std::path::absolute(page.with_file_name("regions.svg"))?).output().await?;
     ensure!(drawn.status.success(), "{}", String::from_utf8_lossy(&drawn.stderr));
-    let origin = systems::own_origin(format!("sheaf bench {line} --workload put|get")).await?;
+    let origin = systems::origin(format!("sheaf bench {line} --workload put|get"), 1, &[("Sheaf", &run)]);
     systems::publish(page, TABLE, &origin, &table)
 }
 

@@ -2,8 +2,7 @@
 
 use std::{fmt, time::Duration};
 
-/// Samples that must lie beyond a percentile for it to be printed: fewer say little about it.
-const SAMPLES_BEYOND_MIN: usize = 10;
+use bench::Latencies;
 
 /// The names and values of the figures that the page shows.
 #[derive(Default)]
@@ -17,30 +16,22 @@ impl Summary {
     }
 }
 
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Figures {
-    sorted: Vec<Duration>,
-}
-
-impl FromIterator<Duration> for Figures {
-    fn from_iter<I: IntoIterator<Item = Duration>>(durations: I) -> Figures {
-        let mut sorted: Vec<_> = durations.into_iter().collect();
-        sorted.sort_unstable();
-        Figures { sorted }
-    }
-}
+/// Durations that print as the percentiles for which they have enough samples.
+#[derive(Default)]
+pub(crate) struct Figures(pub(crate) Latencies);
 
 impl fmt::Display for Figures {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let count = self.sorted.len();
-        let Some(max) = self.sorted.last() else { return write!(formatter, "none") };
-        for percent in [50, 90, 99] {
-            let at = (count * percent).div_ceil(100).max(1) - 1;
-            if percent == 50 || count - 1 - at >= SAMPLES_BEYOND_MIN {
-                write!(formatter, "p{percent} {}, ", millis(self.sorted[at]))?;
+        if self.0.count() == 0 {
+            return write!(formatter, "none");
+        }
+        write!(formatter, "p50 {}, ", millis(self.0.quantile_of_few(0.5)))?;
+        for percent in [90.0, 99.0] {
+            if let Some(time) = self.0.quantile(percent / 100.0) {
+                write!(formatter, "p{percent} {}, ", millis(time))?;
             }
         }
-        write!(formatter, "max {}", millis(*max))
+        write!(formatter, "max {}", millis(self.0.max()))
     }
 }
 

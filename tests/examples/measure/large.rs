@@ -20,15 +20,16 @@ const TABLE: &str = "large";
 /// The flags of all runs. An overloaded system may fail a few requests, which the table shows as a warning.
 const FLAGS: &str = "--preload --warmup 3s --errors-max 5%";
 
-/// The name, the verb and the flags of each load. The last one is the steady load.
-const LOADS: [(&str, &str, &str); 7] = [
-    ("puts of 1 KiB, 0.3 GB", "put", "--keys 300k --value-size 1024 --concurrency 256"),
-    ("gets of 1 KiB, 0.3 GB", "get", "--keys 300k --value-size 1024 --concurrency 256"),
-    ("gets of 1 KiB, 3 GB", "get", "--keys 3M --value-size 1024 --concurrency 256"),
-    ("puts of 256 B, 0.3 GB", "put", "--keys 1M --concurrency 256"),
-    ("puts of 256 B, 0.3 GB, 1,000 regions", "put", "--keys 1M --concurrency 256 --regions 1000"),
-    ("puts of 64 KiB, 1 GB", "put", "--keys 16k --value-size 65536 --concurrency 16"),
-    ("steady puts of 1 KiB, 3 GB", "put", "--keys 3M --value-size 1024 --concurrency 256"),
+/// The name, the verb and the flags of each load, and its length in multiples of `--seconds`. The last one is the steady load.
+/// Small values fill level 0 slowly, and a run without several compactions says little of their bytes.
+const LOADS: [(&str, &str, &str, u64); 7] = [
+    ("puts of 1 KiB, 0.3 GB", "put", "--keys 300k --value-size 1024 --concurrency 256", 1),
+    ("gets of 1 KiB, 0.3 GB", "get", "--keys 300k --value-size 1024 --concurrency 256", 1),
+    ("gets of 1 KiB, 3 GB", "get", "--keys 3M --value-size 1024 --concurrency 256", 1),
+    ("puts of 256 B, 0.3 GB", "put", "--keys 1M --concurrency 256", 6),
+    ("puts of 256 B, 0.3 GB, 1,000 regions", "put", "--keys 1M --concurrency 256 --regions 1000", 6),
+    ("puts of 64 KiB, 1 GB", "put", "--keys 16k --value-size 65536 --concurrency 16", 1),
+    ("steady puts of 1 KiB, 3 GB", "put", "--keys 3M --value-size 1024 --concurrency 256", 1),
 ];
 
 /// The keys and values of the steady load.
@@ -73,7 +74,7 @@ pub(crate) async fn measure(options: &Options) -> Result<()> {
     results::check_place(&options.page, TABLE)?;
     fs::create_dir_all(&options.reports)?;
     let (systems, mut reports, mut steady) = (systems::installed().await?, Reports::new(), Vec::new());
-    for (place, (name, verb, flags)) in LOADS.into_iter().enumerate() {
+    for (place, (name, verb, flags, _)) in LOADS.into_iter().enumerate() {
         for at in systems.iter().copied().filter(|at| !flags.contains("--regions") || SYSTEMS[*at] != "etcd")
         {
             let path = options.reports.join(format!("{place}-{}.json", SYSTEMS[at]));
@@ -114,8 +115,7 @@ impl Options {
         if place == LOADS.len() - 1 {
             return other.unwrap_or(self.steady_seconds);
         }
-        // Small values fill level 0 slowly, and a run without several compactions says little of their bytes.
-        self.seconds * if LOADS[place].0.contains("256 B") { 6 } else { 1 }
+        self.seconds * LOADS[place].3
     }
 }
 
@@ -137,7 +137,7 @@ fn loads_table(options: &Options, reports: &Reports) -> Table {
          one store's disk | warnings",
     );
     for (&(place, at), report) in reports {
-        let (name, verb, _) = LOADS[place];
+        let (name, verb, ..) = LOADS[place];
         let only_if = |is_shown: bool, text: String| if is_shown { text } else { String::new() };
         table.push(vec![
             only_if(at == 0, name.to_owned()),

@@ -8,6 +8,7 @@
 //! round until a request is refused, and then at multiples of the rate that this run has reached.
 //!
 //! The generator shares the machine with the stores. So it encodes each request once, and decodes equal answers once.
+//! It cannot use the client of `sheaf bench`, which retries, and holds requests back from a busy store.
 
 use std::{
     collections::BTreeMap,
@@ -17,6 +18,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, ensure};
+use bench::Schedule;
 use bytes::Bytes;
 use clap::Args;
 use futures::{StreamExt, stream};
@@ -83,9 +85,7 @@ struct Target {
 #[derive(Clone)]
 struct Load {
     requests: Arc<[Bytes]>,
-    /// The time between two requests.
-    spacing: Duration,
-    count: u64,
+    schedule: Schedule,
     timeout: Duration,
     /// Differs between the streams, so that they use different keys at a time.
     seed: u64,
@@ -99,8 +99,8 @@ enum Verdict {
 
 #[derive(Default)]
 struct Answers {
-    done: Vec<Duration>,
-    busy: Vec<Duration>,
+    done: Figures,
+    busy: Figures,
     late_count: u64,
     /// The time from the first request to the last answer "done" that was in time.
     elapsed: Duration,
@@ -123,10 +123,7 @@ pub(crate) async fn measure(options: &Options, summary: &mut Summary) -> Result<
         ..RegionContext::default()
     };
     let (_, leader) = cluster.region(region.id.0).await?;
-    let mut at = 0;
-    while cluster.store_id(at).await? != leader {
-        at += 1;
-    }
+    let at = cluster.find_store(leader).await?;
     let target = Target { cluster, at, requests: encode_requests(&context, options.gets) };
     let mut done_rates = BTreeMap::<u64, Vec<u64>>::new();
     let (mut guess, mut multiples) = (options.rate, options.times.clone());
@@ -134,7 +131,7 @@ pub(crate) async fn measure(options: &Options, summary: &mut Summary) -> Result<
         let answers = target.load(guess, options).await?;
         let base = answers.rate(options.seconds);
         ensure!(base > 0, "the stores carry out no request in time");
-        guess = if answers.busy.is_empty() { guess + guess / 10 } else { base - base / 20 };
+        guess = if answers.busy.0.count() == 0 { guess + guess / 10 } else { base - base / 20 };
         done_rates.entry(1).or_default().push(base);
         // A run leaves flushes and compactions to the next one, so no multiple may always come last.
         multiples.reverse();
@@ -153,12 +150,13 @@ impl Target {
     async fn load(&self, rate: u64, options: &Options) -> Result<Answers> {
         let bystander = Bystander::start(&self.cluster).await?;
         let (began, cpu_before) = (Instant::now(), cpu_time(&self.cluster)?);
+        let schedule =
+            Schedule::lasting(rate as f64 / options.streams as f64, Duration::from_secs(options.seconds));
         let mut streams = JoinSet::new();
         for seed in 0..options.streams {
             let load = Load {
                 requests: Arc::clone(&self.requests),
-                spacing: Duration::from_secs(options.streams).div_f64(rate as f64),
-                count: rate * options.seconds / options.streams,
+                schedule,
                 timeout: Duration::from_millis(options.timeout_ms),
                 seed,
             };
@@ -205,12 +203,11 @@ impl Load {
             let load = load.clone();
             async move {
                 loop {
-                    if first == load.count {
+                    if first == load.schedule.count {
                         return None;
                     }
-                    let due = began.elapsed().as_nanos() / load.spacing.as_nanos();
-                    let due = u64::try_from(due).unwrap_or(u64::MAX);
-                    let next = due.min(load.count).min(first + MESSAGE_REQUESTS_MAX);
+                    let (now, end) = (began.elapsed(), load.schedule.count.min(first + MESSAGE_REQUESTS_MAX));
+                    let next = (first..end).find(|number| load.schedule.due(*number) > now).unwrap_or(end);
                     if next > first {
                         return Some((load.message(first..next), (next, ticks)));
                     }
@@ -219,7 +216,7 @@ impl Load {
             }
         });
         let mut responses = streamed(&channel, "/tikvpb.Tikv/BatchCommands", requests).await?;
-        let end = began + self.spacing.mul_f64(self.count as f64) + self.timeout;
+        let end = began + self.schedule.end + self.timeout;
         let mut answers = Answers::default();
         while let Ok(Some(response)) = timeout_at(end.into(), responses.next()).await {
             let (EncodedBatch { items, request_ids }, elapsed) =
@@ -228,12 +225,11 @@ impl Load {
             for equal in items.chunk_by(|one, other| one == other) {
                 let verdict = Verdict::of(&equal[0]);
                 for number in numbers.by_ref().take(equal.len()) {
-                    let due = self.spacing * u32::try_from(number)?;
-                    answers.note(due, elapsed, &verdict, self.timeout);
+                    answers.note(self.schedule.due(number), elapsed, &verdict, self.timeout);
                 }
             }
         }
-        answers.late_count = self.count - (answers.done.len() + answers.busy.len()) as u64;
+        answers.late_count = self.schedule.count - answers.done.0.count() - answers.busy.0.count();
         Ok(answers)
     }
 
@@ -285,10 +281,10 @@ impl Answers {
         match verdict {
             Verdict::Done | Verdict::Busy if after > timeout => {}
             Verdict::Done => {
-                self.done.push(after);
+                self.done.0.record(after);
                 self.elapsed = elapsed;
             }
-            Verdict::Busy => self.busy.push(after),
+            Verdict::Busy => self.busy.0.record(after),
             Verdict::Failed(error) => {
                 self.first_error.get_or_insert_with(|| error.clone());
             }
@@ -296,8 +292,8 @@ impl Answers {
     }
 
     fn add(&mut self, other: Answers) {
-        self.done.extend(other.done);
-        self.busy.extend(other.busy);
+        self.done.0.merge(&other.done.0);
+        self.busy.0.merge(&other.busy.0);
         self.late_count += other.late_count;
         self.elapsed = self.elapsed.max(other.elapsed);
         self.first_error = self.first_error.take().or(other.first_error);
@@ -307,19 +303,12 @@ impl Answers {
     /// and that time counts.
     fn rate(&self, seconds: u64) -> u64 {
         let millis = self.elapsed.max(Duration::from_secs(seconds)).as_millis();
-        self.done.len() as u64 * 1_000 / u64::try_from(millis).unwrap_or(u64::MAX)
+        self.done.0.count() * 1_000 / u64::try_from(millis).unwrap_or(u64::MAX)
     }
 
     fn describe(&self, seconds: u64) -> String {
-        let rate = self.rate(seconds);
-        let (done, busy) =
-            (self.done.iter().copied().collect::<Figures>(), self.busy.iter().copied().collect::<Figures>());
-        let error =
-            self.first_error.as_ref().map(|error| format!(", first error {error}")).unwrap_or_default();
-        format!(
-            "{rate} done in time ({done}), {} busy ({busy}), {} late{error}",
-            self.busy.len(),
-            self.late_count
-        )
+        let (rate, Answers { done, busy, late_count, first_error, .. }) = (self.rate(seconds), self);
+        let error = first_error.as_ref().map(|error| format!(", first error {error}")).unwrap_or_default();
+        format!("{rate} done in time ({done}), {} busy ({busy}), {late_count} late{error}", busy.0.count())
     }
 }

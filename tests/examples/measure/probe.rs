@@ -27,5 +27,5 @@ pub(crate) async fn first_successes(client: &Client, keys: Vec<String>, since: I
             }
         });
     }
-    tasks.join_all().await.into_iter().collect()
+    tasks.join_all().await.into_iter().collect::<Result<_>>().map(Figures)
 }

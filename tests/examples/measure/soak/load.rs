@@ -1,7 +1,8 @@
 //! Puts, deletions, gets and scans over millions of keys, each answer checked.
 //!
 //! The writes of a key are numbered, and follow one another. Key and number determine the value. A read must show a write between
-//! the last one that was acknowledged before it and the last one that had begun at its end.
+//! the last one that was acknowledged before it and the last one that had begun at its end. That takes eight bytes a key,
+//! while `sheaf bench --verify` keeps every request, and checks only at the end.
 
 use std::{
     ops::Range,
@@ -13,6 +14,7 @@ use std::{
 };
 
 use anyhow::{Result, ensure};
+use bench::Latencies;
 use client::{Bytes, Client, KeyRange};
 use futures::{StreamExt, TryStreamExt, stream};
 use tests::eventually;
@@ -35,7 +37,7 @@ pub(super) struct Load {
     client: Client,
     keys: Vec<Writes>,
     noise: Bytes,
-    latencies: Mutex<Vec<Duration>>,
+    latencies: Mutex<Latencies>,
     pub(super) done_count: AtomicU64,
     pub(super) failed_count: AtomicU64,
 }
@@ -78,7 +80,7 @@ impl Load {
                     _ => self.read(at..self.keys.len().min(at + SCAN_KEYS)).await?,
                 };
                 if is_done { &self.done_count } else { &self.failed_count }.fetch_add(1, SeqCst);
-                self.latencies.lock().expect("no client panics").push(began.elapsed());
+                self.latencies.lock().expect("no client panics").record(began.elapsed());
             }
         };
         stream::iter(0..CLIENT_COUNT).map(Ok).try_for_each_concurrent(None, client).await
@@ -95,9 +97,8 @@ impl Load {
 
     /// Returns the 99th percentile of the latencies since the last call.
     pub(super) fn take_p99(&self) -> Option<Duration> {
-        let mut all = std::mem::take(&mut *self.latencies.lock().expect("no client panics"));
-        let at = all.len().checked_sub(1)? * 99 / 100;
-        Some(*all.select_nth_unstable(at).1)
+        let all = std::mem::take(&mut *self.latencies.lock().expect("no client panics"));
+        (all.count() > 0).then(|| all.quantile_of_few(0.99))
     }
 
     async fn for_all(&self, step: impl AsyncFn(Range<usize>) -> Result<()>) -> Result<()> {

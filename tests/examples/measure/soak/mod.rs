@@ -32,6 +32,8 @@ use crate::{
     testbed::first_key,
 };
 
+/// The length of the soak that the benchmarks show.
+const FULL_MINUTES: u64 = 60;
 /// The time between two points. Everything else happens at multiples of it.
 const STEP: Duration = Duration::from_secs(10);
 const STEPS_PER_MINUTE: u64 = 6;
@@ -45,7 +47,7 @@ const MEMORY_BYTES_MAX: u32 = (512 + 256 + 2 * 128 + 4 * 64) << 20;
 
 #[derive(clap::Args, serde::Serialize)]
 pub(crate) struct Options {
-    #[arg(long, default_value_t = 60, value_parser = clap::value_parser!(u64).range(1..))]
+    #[arg(long, default_value_t = FULL_MINUTES, value_parser = clap::value_parser!(u64).range(1..))]
     minutes: u64,
     /// The time without load at the end, in which the disks shrink.
     #[arg(long, default_value_t = 10)]
@@ -65,7 +67,7 @@ pub(crate) struct Options {
     #[arg(long, default_value = "sheaf-soak")]
     #[serde(skip)]
     out: PathBuf,
-    /// The page whose table a soak that passes replaces.
+    /// The page whose table a soak that passes replaces. The default page takes no soak of less than an hour.
     #[arg(long, default_value = PAGE)]
     #[serde(skip)]
     page: PathBuf,
@@ -112,14 +114,14 @@ pub(crate) async fn measure(options: &Options) -> Result<()> {
     for at in 0..stores {
         fs::write(options.out.join(format!("store-{}.log", at + 1)), soak.cluster.log(at))?;
     }
-    soak.report().await.and(ended)?;
-    record::check(&soak.points, MEMORY_BYTES_MAX.into(), options.data_bytes())?;
-    systems::publish(
-        &options.page,
-        "soak",
-        &systems::own_origin(systems::own_command()).await?,
-        &soak.table(),
-    )
+    let peak = record::peak(&soak.points);
+    soak.report(peak).await.and(ended)?;
+    record::check(&soak.points, peak, MEMORY_BYTES_MAX.into(), options.data_bytes())?;
+    if options.minutes < FULL_MINUTES && options.page.as_os_str() == PAGE {
+        return Ok(());
+    }
+    let origin = systems::own_origin(systems::own_command()).await?;
+    systems::publish(&options.page, "soak", &origin, &soak.table(peak))
 }
 
 async fn await_balance(cluster: &Cluster, options: &Options) -> Result<()> {
@@ -274,8 +276,8 @@ impl Soak<'_> {
         Ok(command.current_dir(self.cluster.folder()).spawn()?)
     }
 
-    fn table(&self) -> Table {
-        let (points, counts) = (&self.points, &self.counts);
+    fn table(&self, peak: Usage) -> Table {
+        let counts = &self.counts;
         let mut table = header(
             "checked answers | failed | kills | moves | backups | most memory, MB | sum of its limits, MB | \
              most open files | most disk per byte",
@@ -286,16 +288,16 @@ impl Soak<'_> {
             counts.kills as f64,
             counts.moves as f64,
             counts.backups as f64,
-            record::peak(points, |it| it.memory_bytes) / 1e6,
+            peak.memory_bytes / 1e6,
             f64::from(MEMORY_BYTES_MAX) / 1e6,
-            record::peak(points, |it| it.open_files),
+            peak.open_files,
         ];
-        let disk = record::peak(points, |it| it.disk_bytes) / self.options.data_bytes();
+        let disk = peak.disk_bytes / self.options.data_bytes();
         table.push(whole.map(grouped).into_iter().chain([format!("{disk:.2}")]).collect());
         table
     }
 
-    async fn report(&self) -> Result<()> {
+    async fn report(&self, peak: Usage) -> Result<()> {
         let (points, data_bytes) = (&self.points, self.options.data_bytes());
         let [scrubbed_bytes] = self.cluster.metrics(0, ["sheaf_scrub_bytes_total"]).await.unwrap_or_default();
         let mut summary = json!({
@@ -303,10 +305,10 @@ impl Soak<'_> {
             "counts": self.counts,
             "failed": self.load.failed_count.load(SeqCst),
             "scrubbed_bytes": scrubbed_bytes,
-            "peak_memory_bytes": record::peak(points, |it| it.memory_bytes),
-            "peak_open_files": record::peak(points, |it| it.open_files),
-            "peak_disk_per_byte": record::peak(points, |it| it.disk_bytes) / data_bytes,
-            "last_disk_per_byte": record::peak(&points[points.len().saturating_sub(1)..], |it| it.disk_bytes) / data_bytes,
+            "peak_memory_bytes": peak.memory_bytes,
+            "peak_open_files": peak.open_files,
+            "peak_disk_per_byte": peak.disk_bytes / data_bytes,
+            "last_disk_per_byte": record::peak(&points[points.len().saturating_sub(1)..]).disk_bytes / data_bytes,
         });
         println!("{summary:#}");
         summary["points"] = serde_json::to_value(points)?;

@@ -31,14 +31,21 @@ pub(super) struct Usage {
     pub(super) disk_bytes: f64,
 }
 
-/// Returns the highest figure of any store.
-pub(super) fn peak(points: &[Point], figure: fn(&Usage) -> f64) -> f64 {
-    points.iter().flat_map(|point| point.stores.iter().flatten()).map(figure).fold(0.0, f64::max)
+/// Returns the highest value of each figure on any store.
+pub(super) fn peak(points: &[Point]) -> Usage {
+    let of = |figure: fn(&Usage) -> f64| {
+        points.iter().flat_map(|point| point.stores.iter().flatten()).map(figure).fold(0.0, f64::max)
+    };
+    Usage {
+        memory_bytes: of(|it| it.memory_bytes),
+        open_files: of(|it| it.open_files),
+        disk_bytes: of(|it| it.disk_bytes),
+    }
 }
 
 /// Fails if a figure has passed its limit, or still grows on the store that is never killed.
-pub(super) fn check(points: &[Point], memory_bytes_max: f64, data_bytes: f64) -> Result<()> {
-    let (memory_bytes, disk_bytes) = (peak(points, |it| it.memory_bytes), peak(points, |it| it.disk_bytes));
+pub(super) fn check(points: &[Point], peak: Usage, memory_bytes_max: f64, data_bytes: f64) -> Result<()> {
+    let Usage { memory_bytes, disk_bytes, .. } = peak;
     ensure!(memory_bytes <= memory_bytes_max, "a store has taken {memory_bytes} bytes of memory");
     ensure!(
         disk_bytes <= DISK_FACTOR_MAX * data_bytes + DISK_SPARE_BYTES,
