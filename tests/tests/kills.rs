@@ -22,8 +22,7 @@ async fn killing_the_leaders_store_loses_nothing() -> Result<()> {
         cluster.spawn(leader)?;
     }
     load.run_for(500).await?;
-    let tally = load.finish().await?;
-    println!("{tally:?}");
+    println!("{:?}", load.finish().await?);
     Ok(())
 }
 
@@ -37,8 +36,7 @@ async fn killing_every_store_loses_nothing() -> Result<()> {
         (0..3).try_for_each(|at| cluster.spawn(at))?;
         load.run_for(500).await?;
     }
-    let tally = load.finish().await?;
-    println!("{tally:?}");
+    println!("{:?}", load.finish().await?);
     Ok(())
 }
 
@@ -54,8 +52,7 @@ async fn a_leader_that_is_stopped_until_others_have_written_serves_nothing_stale
     load.run_for(1_000).await?;
     cluster.signal(leader, Signal::CONT)?;
     load.run_for(1_000).await?;
-    let tally = load.finish().await?;
-    println!("{tally:?}");
+    println!("{:?}", load.finish().await?);
     Ok(())
 }
 

@@ -12,6 +12,8 @@ use rustix::process::Signal;
 use tests::{Cluster, Options, eventually, refusal};
 use tonic::Code;
 
+use crate::regions::moves::{four_stores, stores_with_and_without};
+
 const TIMEOUT: Duration = Duration::from_secs(120);
 const REGION: u64 = 2;
 
@@ -19,18 +21,10 @@ const REGION: u64 = 2;
 const DEVICE_MIB: u64 = 192;
 const LEFT_MIB: u64 = 6;
 
-async fn four_stores() -> Result<Cluster> {
-    let cluster = Cluster::start(Options { stores: 4, ..Options::default() }).await?;
-    cluster.settle(3).await?;
-    Ok(cluster)
-}
-
 /// Returns the region's epoch, the stores of its peers, and a store without one.
 async fn region(cluster: &Cluster) -> Result<(Epoch, Vec<u64>, u64)> {
     let (region, _) = cluster.region(REGION).await?;
-    let with: Vec<u64> = region.peers.iter().map(|peer| peer.store_id).collect();
-    let all = cluster.stores().await?.into_iter().filter_map(|view| view.store.map(|row| row.id));
-    let without = all.into_iter().find(|id| !with.contains(id)).context("a store without a peer")?;
+    let (with, without) = stores_with_and_without(cluster).await?;
     Ok((region.epoch.context("an epoch")?, with, without))
 }
 

@@ -8,7 +8,7 @@ mod hot;
 mod late_disks;
 mod links;
 mod merges;
-mod moves;
+pub(crate) mod moves;
 mod pins;
 mod recovery;
 mod repair;

@@ -19,14 +19,14 @@ const CLIENTS: u64 = 8;
 const REGION: u64 = 2;
 const PLACEMENT: u64 = 1;
 
-async fn four_stores() -> Result<Cluster> {
+pub(crate) async fn four_stores() -> Result<Cluster> {
     let cluster = Cluster::start(Options { stores: 4, ..Options::default() }).await?;
     cluster.settle(3).await?;
     Ok(cluster)
 }
 
 /// Returns the stores of a region's peers, and one without a peer, by their ids.
-async fn stores_with_and_without(cluster: &Cluster) -> Result<(Vec<u64>, u64)> {
+pub(crate) async fn stores_with_and_without(cluster: &Cluster) -> Result<(Vec<u64>, u64)> {
     let (region, _) = cluster.region(REGION).await?;
     let with: Vec<u64> = region.peers.iter().map(|peer| peer.store_id).collect();
     let all = cluster.stores().await?.into_iter().filter_map(|view| view.store.map(|row| row.id));
