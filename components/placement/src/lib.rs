@@ -26,7 +26,7 @@
 //! A process without a store id has neither store nor placement: it sends its record to any store of the cluster, which
 //! runs [`RegisterStore`] for it. [`Bootstrapping`] decides which process bootstraps a cluster.
 //!
-//! Start reading with `core/request.rs`, then `core/leader/mod.rs`.
+//! Start reading with `core/api/request.rs`, then `core/leader/mod.rs`.
 
 pub mod core;
 mod worker;

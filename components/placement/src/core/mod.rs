@@ -1,42 +1,29 @@
-//! Everything that placement decides, without store, clock, thread or chance that is not seeded.
+//! Everything that placement decides, without a store, a clock, a thread or unseeded randomness. The folders group the code
+//! by where it runs. Each imports only from those above it, and from `limits`.
 //!
-//! - `request`, `api`: the calls and their answers.
-//! - `leader`: what happens where the placement group is led; `rows` are its truth, `registry`, `directory`, `learners`, `tso`,
-//!   `ids` and `operation` the parts of it, `scheduler` what it decides, `need` which stores it must not retire.
-//! - `bootstrapping`: where a cluster begins, and how a process without an identity joins one.
-//! - `contact`: the stores to which a store says hello after its start, and the consequences of their answers.
-//! - `division`, `scattering`: the calls of clients that split at many keys, and spread many regions.
-//! - `recovery`: the plan and the steps by which regions go on without their majorities.
-//! - `problems`: the state of a region, as operators are told it.
-//! - `agent`: what happens on every store.
-//! - `protocol`, `codec`: the messages between stores, and the bytes of messages and rows.
+//! | folder | runs | contents |
+//! | --- | --- | --- |
+//! | `api` | everywhere | calls, answers, and the messages between stores |
+//! | `state` | mostly on the placement leader | the rows, and the directory, registry, ids and timestamps built on them |
+//! | `codec` | on every store | the bytes of messages and rows |
+//! | `drivers` | in a caller | procedures of several calls, such as bootstrap and recovery |
+//! | `agent` | on every store | forwards calls, caches routes, reports, and splits regions |
+//! | `scheduler` | on the placement leader | a function from a view of the cluster to goals for regions |
+//! | `leader` | on the placement leader | answers calls, commits rows, and follows operations |
 
 pub(crate) mod agent;
 pub mod api;
-pub(crate) mod bootstrap;
-pub mod bootstrapping;
 pub(crate) mod codec;
-pub mod contact;
-mod deadlocks;
-mod directory;
-pub mod division;
-mod ids;
+mod drivers;
 pub(crate) mod leader;
-mod learners;
 pub mod limits;
-mod links;
-pub mod need;
-pub mod operation;
-pub mod problems;
-pub(crate) mod protocol;
-pub mod recovery;
-mod registry;
-pub mod request;
-pub(crate) mod rows;
-pub mod scattering;
 mod scheduler;
-mod stand_in;
-mod tso;
+pub(crate) mod state;
+
+pub use self::{
+    api::{need, operation, problems, request},
+    drivers::{bootstrapping, contact, division, recovery, scattering},
+};
 
 #[cfg(test)]
 mod testing;

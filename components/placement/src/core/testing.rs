@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, ops::Bound};
 use bytes::Bytes;
 use types::{ClusterId, ClusterVersion, Condition, KeyMode, PlacementTxn, StoreRecord, Term};
 
-use super::bootstrap::Identity;
+use super::state::identity::Identity;
 
 pub(crate) fn identity(record: StoreRecord, seed: u64) -> Identity {
     Identity {

@@ -16,16 +16,18 @@ use types::{
 
 use super::{
     agent::{self, Agent, LocalRegion, Locals},
-    api::{Error, Responder, Result},
+    api::{
+        Error, Responder, Result,
+        protocol::{Caller, Message, OrphanPeer},
+        request::{
+            AllocateIds, AllocateTimestamps, Answer, Call, FindRegion, LeaderAnswer, LeaderCall, LocalAnswer,
+            LocalCall, RegisterStore, ScanRegions,
+        },
+    },
     codec,
     leader::{self, PlacementLeader, Tag},
     limits::CALL_DEADLINE,
-    protocol::{Caller, Message, OrphanPeer},
-    request::{
-        AllocateIds, AllocateTimestamps, Answer, Call, FindRegion, LeaderAnswer, LeaderCall, LocalAnswer,
-        LocalCall, RegisterStore, ScanRegions,
-    },
-    rows::Row,
+    state::rows::Row,
     testing::{Group, identity},
 };
 

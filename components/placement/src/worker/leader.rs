@@ -8,7 +8,7 @@ use types::{Answer, Command, Outcome, Query, Region, RegionId, Request, Term};
 use super::{PlacementMail, PlacementWorker};
 use crate::core::{
     leader::{Effect, Tag},
-    rows::RowKey,
+    state::rows::RowKey,
 };
 
 /// The store's answers to the placement leader.

@@ -20,16 +20,18 @@ use types::{
 pub use self::leader::LeaderMail;
 use crate::core::{
     agent::{Agent, Effect, LocalRegion, Locals, Requests, SplitKeysAnswer},
-    api::{Error, Responder, SplitRequest, Timestamp},
-    bootstrap::Identity,
+    api::{
+        Error, Responder, SplitRequest, Timestamp,
+        protocol::{Caller, Message, OrphanPeer, RegionGoal, Request, Response},
+        request::{
+            AllocateTimestamps, Answer, Call, LeaderAnswer, LeaderCall, PlacementRequest, RelayedChange,
+            ReportWait,
+        },
+    },
     codec,
     leader::PlacementLeader,
     limits::{REGION_BYTES, REQUEST_BYTES},
-    protocol::{Caller, Message, OrphanPeer, RegionGoal, Request, Response},
-    request::{
-        AllocateTimestamps, Answer, Call, LeaderAnswer, LeaderCall, PlacementRequest, RelayedChange,
-        ReportWait,
-    },
+    state::identity::Identity,
 };
 
 /// The most turns that agent and placement leader of one store take in a round. The next round does the rest.

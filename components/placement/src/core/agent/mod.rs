@@ -39,13 +39,13 @@ use self::{
 };
 pub(crate) use self::{split_state::SplitKeysAnswer, traffic::Requests};
 use super::{
-    api::{ClusterStatus, Error, may_lead},
-    bootstrap::Identity,
-    directory::first_page,
-    ids::IdBlock,
+    api::{
+        ClusterStatus, Error, may_lead,
+        protocol::{Caller, Message, OrphanPeer, RegionGoal, ReportAnswer, Request, Response, StoreReport},
+        request::RelayedChange,
+    },
     limits::{CACHE_ROUTES_MAX, ORPHAN_INTERVAL, REPORT_REGIONS_MAX, USAGE_INTERVAL},
-    protocol::{Caller, Message, OrphanPeer, RegionGoal, ReportAnswer, Request, Response, StoreReport},
-    request::RelayedChange,
+    state::{directory::first_page, identity::Identity, ids::IdBlock},
 };
 
 /// This store's own regions, with their applied descriptors.

@@ -4,7 +4,10 @@ use actor::Now;
 use types::Digest;
 
 use super::{Agent, Effect};
-use crate::core::{api::SplitRequest, limits::CACHE_ROUTES_MAX, protocol::Order};
+use crate::core::{
+    api::{SplitRequest, protocol::Order},
+    limits::CACHE_ROUTES_MAX,
+};
 
 impl Agent {
     pub(super) fn obey(&mut self, now: Now, order: Order) {

@@ -17,18 +17,20 @@ use super::{
     timing::{Timing, transfer_time},
 };
 use crate::core::{
-    api::{Error, Responder, Result, check_count},
-    ids::IdBlock,
+    api::{
+        Error, Responder, Result, check_count,
+        protocol::{Message, Request},
+        request::{
+            AllocateIds, Answer, Call, FindRegion, GetAllStores, GetCluster, GetStore, LeaderAnswer,
+            LeaderCall, LocalAnswer, LocalCall, LookUp, PlacementRequest, ScanPage, ScanRegions,
+        },
+        stand_in,
+    },
     limits::{
         CALL_ASK_NEXT_AFTER, CALL_DEADLINE, CALL_RESEND_AFTER, CALLS_WAITING_MAX, ID_LEASE_COUNT,
         ID_LEASE_LOW, IDS_PER_CALL_MAX,
     },
-    protocol::{Message, Request},
-    request::{
-        AllocateIds, Answer, Call, FindRegion, GetAllStores, GetCluster, GetStore, LeaderAnswer, LeaderCall,
-        LocalAnswer, LocalCall, LookUp, PlacementRequest, ScanPage, ScanRegions,
-    },
-    stand_in,
+    state::ids::IdBlock,
 };
 
 /// A question that has no answer yet.

@@ -18,11 +18,11 @@ use super::{
     timing::{Timing, transfer_time},
 };
 use crate::core::{
-    directory::{first_page, key_bytes, take_bytes},
+    api::protocol::{ReportAnswer, StoreReport},
     limits::{
         CALL_DEADLINE, HEARTBEAT_INTERVAL, REPORT_KEY_BYTES_MAX, REPORT_REGIONS_MAX, REPORT_RESEND_AFTER,
     },
-    protocol::{ReportAnswer, StoreReport},
+    state::directory::{first_page, key_bytes, take_bytes},
 };
 
 /// The regions that are led here, and the changes that the placement leader has not acknowledged.

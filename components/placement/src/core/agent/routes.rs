@@ -8,10 +8,12 @@ use types::{EndKey, KeyRange, PeerIdentity, RangeMap, Region, RegionRoute, Store
 
 use super::{LocalRegion, Locals};
 use crate::core::{
-    api::may_lead,
-    directory::is_newer,
+    api::{
+        may_lead,
+        request::{FindRegion, RouteAnswer},
+    },
     limits::CACHE_ROUTES_MAX,
-    request::{FindRegion, RouteAnswer},
+    state::directory::is_newer,
 };
 
 /// The routes that this store remembers.

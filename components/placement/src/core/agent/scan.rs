@@ -5,9 +5,11 @@ use std::collections::VecDeque;
 use types::{KeyRange, RegionRoute};
 
 use crate::core::{
-    api::{Error, Result},
+    api::{
+        Error, Result,
+        request::{ScanPage, ScanRegions},
+    },
     limits::{SCAN_PAGE_REGIONS, SCAN_RANGES_MAX, SCAN_REGIONS_MAX},
-    request::{ScanPage, ScanRegions},
 };
 
 /// A scan that has not brought all its regions yet.

@@ -6,9 +6,8 @@ use bytes::Bytes;
 use types::{Epoch, Instant, KeyMode, RegionId, StoreId};
 
 use crate::core::{
-    api::{Error, Result, SplitAt, SplitRequest, check_boundaries},
+    api::{Error, Result, SplitAt, SplitRequest, check_boundaries, protocol::Caller},
     limits::{SPLIT_KEYS_MAX, SPLIT_PARTS_MAX},
-    protocol::Caller,
 };
 
 /// The keys that a store has found to divide a region into equal parts.

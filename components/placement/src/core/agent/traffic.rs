@@ -6,9 +6,9 @@ use bytes::Bytes;
 use types::{Instant, RegionId, Term};
 
 use crate::core::{
-    directory::first_page,
+    api::protocol::{BusyRegion, Spread, Traffic},
     limits::{BUSY_RATE_MIN, BUSY_REGIONS_MAX, SPREAD_KEYS_MIN, TRAFFIC_INTERVAL},
-    protocol::{BusyRegion, Spread, Traffic},
+    state::directory::first_page,
 };
 
 /// The requests to a region since the last measurement. Large ones count several times.

@@ -13,8 +13,8 @@ use proto::{
 };
 use types::{RegionId, StoreId, StoreRecord};
 
-use super::{
-    api::{self, ScatterRequest, Timestamp},
+use super::api::{
+    self, ScatterRequest, Timestamp,
     protocol::{Message, OrphanPeer, ReportAnswer, Request, Response, StoreReport, Traffic},
     request::{
         AllocateIds, AllocateTimestamps, CancelOperation, ChangeSettings, FinalizeUpgrade, GetAllStores,

@@ -10,9 +10,11 @@ use super::{
     tests::{full_report, merge, operation, record, region, responses, scatter, settings, splits, transfer},
 };
 use crate::core::{
-    api::OperationStatus,
-    operation::{Operation, Seen},
-    rows::Row,
+    api::{
+        OperationStatus,
+        operation::{Operation, Seen},
+    },
+    state::rows::Row,
 };
 
 fn row() -> impl Strategy<Value = Row> {

@@ -7,7 +7,7 @@ use proto::{
 use types::{PeerId, RegionId};
 
 use super::{Error, Field, Result, unknown};
-use crate::core::{
+use crate::core::api::{
     protocol::{BusyRegion, Order, Spread},
     request::Verdict,
 };

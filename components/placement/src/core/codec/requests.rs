@@ -7,8 +7,8 @@ use proto::{
 use types::{Epoch, RegionId, StoreId};
 
 use super::{Error, Field, Result, unknown};
-use crate::core::{
-    api::{ChangeRequest, RegionChange, SplitAt, SplitRequest},
+use crate::core::api::{
+    ChangeRequest, RegionChange, SplitAt, SplitRequest,
     request::{FindRegion, LookUp, Rehearse},
 };
 

@@ -6,10 +6,8 @@ use types::{Epoch, Goal, Region, RegionId, StoreId, StoreRecord, WallTime};
 
 use super::{Error, Field, Result, unknown};
 use crate::core::{
-    api::{OperationKind, OperationState, OperationStatus},
-    operation::Operation,
-    protocol::RegionGoal,
-    rows::{Row, RowKey, Verified, decode_number, decode_stores, encode_number, encode_stores},
+    api::{OperationKind, OperationState, OperationStatus, operation::Operation, protocol::RegionGoal},
+    state::rows::{Row, RowKey, Verified, decode_number, decode_stores, encode_number, encode_stores},
 };
 
 proto::messages! { Verified => wire::VerifiedRow { at as at_millis, is_disputed, disputed_at as disputed_at_millis } }

@@ -8,11 +8,13 @@ use types::{
 
 use super::*;
 use crate::core::{
-    api::{ChangeRequest, OperationState, OperationStatus, RegionChange, SplitAt, SplitRequest},
-    operation::{Operation, Seen},
-    protocol::{BusyRegion, Order, Spread},
-    request::{FindRegion, LookUp, Rehearse},
-    rows::Row,
+    api::{
+        ChangeRequest, OperationState, OperationStatus, RegionChange, SplitAt, SplitRequest,
+        operation::{Operation, Seen},
+        protocol::{BusyRegion, Order, Spread},
+        request::{FindRegion, LookUp, Rehearse},
+    },
+    state::rows::Row,
 };
 
 pub(super) fn region(id: u64) -> Region {
@@ -481,7 +483,7 @@ fn the_oldest_rows_of_operations_name_their_leader_by_its_peer() {
             goal_leader_store_id: leader,
             ..operation().status(WallTime(20), None, Seen::default()).into()
         };
-        let key = crate::core::rows::RowKey::Operation(row.id).encode();
+        let key = crate::core::state::rows::RowKey::Operation(row.id).encode();
         let Ok(Row::Operation(_, Some(status))) = Row::decode(&key, &row.encode_to_vec().into()) else {
             panic!("{row:?} is not read")
         };

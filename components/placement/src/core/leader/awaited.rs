@@ -5,10 +5,12 @@ use types::{Epoch, Instant, RegionId};
 
 use super::{Effect, serving::Serving};
 use crate::core::{
-    api::Error,
+    api::{
+        Error,
+        protocol::{Caller, Response},
+        request::{LeaderAnswer, RouteAnswer},
+    },
     limits::REGION_AWAITED_MAX,
-    protocol::{Caller, Response},
-    request::{LeaderAnswer, RouteAnswer},
 };
 
 /// A caller, and the region that it waits for.
@@ -63,13 +65,13 @@ mod tests {
 
     use types::{Region, RegionRoute, StoreId};
 
-    use super::{
-        super::tests::{begun, first, record, voter, with},
-        *,
-    };
+    use super::*;
     use crate::core::{
-        protocol::Request,
-        request::{FindRegion, LookUp},
+        api::{
+            protocol::Request,
+            request::{FindRegion, LookUp},
+        },
+        leader::tests::{begun, first, record, voter, with},
     };
 
     fn wait_for(region_id: u64, version: Option<u64>) -> Request {

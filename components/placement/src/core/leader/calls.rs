@@ -5,11 +5,13 @@ use types::{Region, RegionRoute, StoreId, StoreRecord, StoreStatus};
 
 use super::{Effect, serving::Serving, writes::check_room};
 use crate::core::{
-    api::{Error, Result, check_count},
-    directory::{first_page, key_bytes},
+    api::{
+        Error, Result, check_count,
+        protocol::{Caller, Request, Response},
+        request::{Call, FindRegion, LeaderAnswer, LeaderCall, LookUp, RelayedChange, RouteAnswer, ScanPage},
+    },
     limits::{IDS_PER_CALL_MAX, SCAN_PAGE_REGIONS, TSO_BATCH_MAX},
-    protocol::{Caller, Request, Response},
-    request::{Call, FindRegion, LeaderAnswer, LeaderCall, LookUp, RelayedChange, RouteAnswer, ScanPage},
+    state::directory::{first_page, key_bytes},
 };
 
 impl Serving {

@@ -13,24 +13,15 @@
 
 mod awaited;
 mod calls;
-mod changes;
-mod copies;
-mod load;
-mod merges;
-mod moves;
+mod cluster;
 mod operations;
 mod pins;
 mod reports;
-mod retire;
-mod safe_points;
 mod scatter;
 mod scrub;
 mod scrub_state;
 mod serving;
-mod settings;
-mod soft;
 mod transact;
-mod upgrade;
 mod view;
 mod writes;
 
@@ -41,16 +32,18 @@ use bytes::Bytes;
 use telemetry::names;
 use types::{ClusterSettings, Instant, PlacementTxn, Region, StoreId, Term};
 
-use self::{serving::Serving, soft::Soft};
+use self::{cluster::reported::Soft, serving::Serving};
 use super::{
-    api::Error,
-    bootstrap::Identity,
+    api::{
+        Error,
+        protocol::{Caller, Request, Response},
+        request::RelayedChange,
+    },
     limits::{
         PLACEMENT_LEADER_FAILURES_QUIET, PLACEMENT_LEADER_RELOAD_AFTER, PLACEMENT_LEADER_WAITING_MAX,
         TXN_BYTES_MAX, TXN_MEMORY_PART,
     },
-    protocol::{Caller, Request, Response},
-    request::RelayedChange,
+    state::identity::Identity,
 };
 
 /// The name of a request to the store. The placement leader ignores answers to requests of an earlier leadership.

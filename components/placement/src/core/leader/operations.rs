@@ -7,18 +7,20 @@ use actor::Now;
 use telemetry::names;
 use types::{ClusterSettings, Goal, PeerIdentity, PeerRole, Region, RegionId, StoreId, StoreState, WallTime};
 
-use super::{serving::Serving, soft::Soft, transact::Transaction};
+use super::{cluster::reported::Soft, serving::Serving, transact::Transaction};
 use crate::core::{
-    api::{Error, OperationState, OperationStatus},
+    api::{
+        Error, OperationState, OperationStatus,
+        need::has_live_majority,
+        operation::Operation,
+        protocol::{RegionGoal, ReportAnswer},
+    },
     limits::{
         COPY_BYTES_PER_SECOND_MIN, GOAL_REPEAT_INTERVAL, OPERATION_DEADLINE, OPERATION_STALLED_AFTER,
         TRANSFER_DEADLINE,
     },
-    need::has_live_majority,
-    operation::Operation,
-    protocol::{RegionGoal, ReportAnswer},
-    rows::Row,
     scheduler::{Change, plan, voters_of},
+    state::rows::Row,
 };
 
 impl Serving {

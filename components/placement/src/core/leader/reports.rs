@@ -5,15 +5,17 @@ use telemetry::names;
 use types::{Epoch, Region, RegionId, StoreId, StoreRecord};
 
 use super::{
+    cluster::reported::{Soft, StoreSoft},
     serving::Serving,
-    soft::{Soft, StoreSoft},
 };
 use crate::core::{
-    api::Error,
-    directory::{Offer, key_bytes},
+    api::{
+        Error,
+        protocol::{OrphanPeer, ReportAnswer, StoreReport},
+        request::{LeaderCall, RegisterStore},
+    },
     limits::MESSAGE_KEY_BYTES_MAX,
-    protocol::{OrphanPeer, ReportAnswer, StoreReport},
-    request::{LeaderCall, RegisterStore},
+    state::directory::{Offer, key_bytes},
 };
 
 /// The place of a report among those of its store.

@@ -7,13 +7,15 @@ use types::{Goal, Instant, RegionId, StoreId};
 
 use super::{serving::Serving, transact::Transaction, writes::check_room};
 use crate::core::{
-    api::{Error, ScatterRequest},
+    api::{
+        Error, ScatterRequest,
+        protocol::{Caller, Response},
+        request::{LeaderAnswer, Scattered},
+    },
     limits::{
         SCATTER_GROUP_BYTES_MAX, SCATTER_GROUP_KEPT, SCATTER_GROUP_REGIONS_MAX, SCATTER_GROUPS_MAX,
         SCATTER_REGIONS_MAX,
     },
-    protocol::{Caller, Response},
-    request::{LeaderAnswer, Scattered},
     scheduler::{Plan, Scatter, ScatterOutcome, Tally},
 };
 

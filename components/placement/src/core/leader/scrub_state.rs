@@ -7,10 +7,10 @@ use types::{
     DamagedPeer, Digest, DigestCommand, Epoch, Index, Instant, PeerId, Region, RegionId, StoreId, WallTime,
 };
 
-use crate::core::{limits::SCRUBS_RUNNING_MAX, request::Verification};
+use crate::core::{api::request::Verification, limits::SCRUBS_RUNNING_MAX};
 
 #[derive(Debug, Default)]
-pub(super) struct Scrubs {
+pub(crate) struct Scrubs {
     pub(super) runs: BTreeMap<RegionId, Run>,
     /// The running operations whose comparison has found no difference.
     pub(super) cleared_moves: BTreeSet<u64>,

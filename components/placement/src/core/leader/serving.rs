@@ -8,25 +8,33 @@ use telemetry::names;
 use types::{ClusterSettings, Epoch, Instant, KeyRange, Pin, Region, RegionId, StoreId, Term};
 
 use super::{
-    Effect, Tag, awaited::Awaited, retire::StuckStores, scatter::Scatters, soft::Soft, transact::Transaction,
+    Effect, Tag,
+    awaited::Awaited,
+    cluster::{reported::Soft, retire::StuckStores},
+    scatter::Scatters,
+    transact::Transaction,
 };
 use crate::core::{
-    api::{Error, Timestamp},
-    bootstrap::Identity,
-    deadlocks::Waits,
-    directory::{Directory, NotTiled},
-    ids::IdBlock,
-    learners::Learners,
+    api::{
+        Error, Timestamp,
+        operation::Operations,
+        protocol::{Caller, Order, ReportAnswer, Response},
+        request::{LeaderAnswer, LeaderCall},
+    },
     limits::{
         GOAL_REPEAT_INTERVAL, IDS_PER_RECOVERY, SCHEDULE_FREE_REGIONS, SCHEDULE_INTERVAL,
         SCHEDULE_PAUSE_PER_REGION, SCHEDULE_PAUSES_IDLE,
     },
-    operation::Operations,
-    protocol::{Caller, Order, ReportAnswer, Response},
-    registry::Registry,
-    request::{LeaderAnswer, LeaderCall},
-    rows::{Mirror, Row, RowKey, Verified},
-    tso::{NotNow, Tso},
+    state::{
+        deadlocks::Waits,
+        directory::{Directory, NotTiled},
+        identity::Identity,
+        ids::IdBlock,
+        learners::Learners,
+        registry::Registry,
+        rows::{Mirror, Row, RowKey, Verified},
+        tso::{NotNow, Tso},
+    },
 };
 
 /// The reason why rows cannot be those of a placement group.

@@ -11,17 +11,15 @@ use types::{ClusterSettings, Feature, Pin, Region, RegionId, StoreRecord, StoreS
 
 use super::{Effect, Tag, serving::Serving};
 use crate::core::{
-    api::{Error, OperationKind, OperationState, OperationStatus},
-    bootstrap::first_free_id,
-    directory::Replacement,
-    ids::IdBlock,
+    api::{
+        Error, OperationKind, OperationState, OperationStatus,
+        operation::{Operation, Seen},
+        protocol::{Caller, Response},
+        request::{Call, LeaderCall, RelayedChange},
+    },
+    drivers::recovery::newer_settings,
     limits::{ID_LEASE_COUNT, ID_LEASE_LOW},
-    operation::{Operation, Seen},
-    protocol::{Caller, Response},
-    recovery::newer_settings,
-    registry::Change,
-    request::{Call, LeaderCall, RelayedChange},
-    rows::Row,
+    state::{directory::Replacement, identity::first_free_id, ids::IdBlock, registry::Change, rows::Row},
 };
 
 /// Directory rows that one transaction adds at most: enough for any burst, small beside an entry.
@@ -29,7 +27,7 @@ const DIRECTORY_ROWS_MAX: usize = 1_024;
 
 /// A transaction under way, or about to be.
 #[derive(Debug, Default)]
-pub(super) struct Transaction {
+pub(crate) struct Transaction {
     /// Names the outcome; `None`: the transaction has not been proposed yet.
     pub(super) tag: Option<Tag>,
     writes: Vec<(Bytes, Option<Bytes>)>,

@@ -6,10 +6,10 @@ use types::{Goal, PeerIdentity, PeerRole, Region, RegionId, StoreId, StoreLoad, 
 
 use super::serving::Serving;
 use crate::core::{
+    api::operation::Operation,
     limits::{STORE_FULL_BELOW_PERCENT, operations_running_max},
-    operation::Operation,
-    registry::is_displaced,
     scheduler::{ClusterView, Disk, Location, StoreSummary},
+    state::registry::is_displaced,
 };
 
 impl Serving {

@@ -2,13 +2,15 @@
 
 use types::{Drain, StoreId, StoreRecord, StoreState};
 
-use super::{serving::Serving, settings, transact::Transaction};
+use super::{cluster::settings, serving::Serving, transact::Transaction};
 use crate::core::{
-    api::{Error, Result},
+    api::{
+        Error, Result,
+        protocol::Caller,
+        request::{LeaderAnswer, LeaderCall, Registered, Rehearse, SetStoreState},
+    },
     limits::PLACEMENT_LEADER_WAITING_MAX,
-    protocol::Caller,
-    request::{LeaderAnswer, LeaderCall, Registered, Rehearse, SetStoreState},
-    rows::Row,
+    state::rows::Row,
 };
 
 impl Serving {

@@ -11,8 +11,8 @@ use types::{Balance, Goal, PeerIdentity, RegionId, StoreId};
 
 use super::{Change, ClusterView, Plan, RegionSummary, StoreSummary, locality::exchanged, repair::voters_of};
 use crate::core::{
+    api::protocol::Spread,
     limits::{HOT_KEY_BYTES_SHOWN, LOAD_LEVEL_PERCENT, LOAD_MARGIN_PERCENT, MEAN_LOAD_MIN, OVERLOAD_PERCENT},
-    protocol::Spread,
 };
 
 /// The requests to a region in a second. Its leader has them all, and a follower half of the work of each write.

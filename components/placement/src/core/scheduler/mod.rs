@@ -41,7 +41,7 @@ pub(crate) use self::{
 };
 use super::{
     limits::{GROUP_ONE_HEAD_START, OPERATIONS_PER_SOURCE_MAX, OPERATIONS_PER_TARGET_MAX},
-    links::LinkReports,
+    state::links::LinkReports,
 };
 
 /// The cluster as a scheduler sees it.

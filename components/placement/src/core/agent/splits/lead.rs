@@ -12,10 +12,12 @@ use crate::core::{
         Agent, Effect, Locals,
         split_state::{Ended, LedSplit, LedStage, check_request},
     },
-    api::{Error, Result, SplitAt, SplitRequest},
+    api::{
+        Error, Result, SplitAt, SplitRequest,
+        protocol::{Caller, Response},
+        request::{RelayedChange, SplitRegions},
+    },
     limits::{CALL_DEADLINE, SPLIT_FIND_DEADLINE, SPLITS_ENDED_KEPT, SPLITS_RUNNING_MAX},
-    protocol::{Caller, Response},
-    request::{RelayedChange, SplitRegions},
 };
 
 impl Agent {

@@ -21,10 +21,12 @@ use super::{
     timing::Timing,
 };
 use crate::core::{
-    api::{Error, Result, SplitRequest},
+    api::{
+        Error, Result, SplitRequest,
+        protocol::Message,
+        request::{FindRegion, PlacementRequest, SplitRegions},
+    },
     limits::CALL_RESEND_AFTER,
-    protocol::Message,
-    request::{FindRegion, PlacementRequest, SplitRegions},
 };
 
 impl Agent {

@@ -11,10 +11,12 @@ use crate::core::{
         SplitKeysAnswer,
         tests::{Bench, calls_of, found as found_by_placement_leader, peer, region, route},
     },
-    api::SplitAt,
+    api::{
+        SplitAt,
+        protocol::{Caller, Request, Response},
+        request::{AllocateIds, LeaderAnswer, LeaderCall, LookUp},
+    },
     limits::{CALL_DEADLINE, CALL_RETRY_AFTER, SPLIT_FIND_DEADLINE, SPLIT_KEYS_MAX, SPLIT_PARTS_MAX},
-    protocol::{Caller, Request, Response},
-    request::{AllocateIds, LeaderAnswer, LeaderCall, LookUp},
 };
 
 /// Returns store 1's agent, with a region that it leads and a block of ids.

@@ -19,15 +19,17 @@ use types::{
 
 use super::*;
 use crate::core::{
-    api::{Responder, Result, Timestamp},
+    api::{
+        Responder, Result, Timestamp,
+        protocol::{OrphanPeer, StoreReport},
+        request::{
+            AllocateIds, AllocateTimestamps, Answer, FindRegion, GetCluster, GetStore, LeaderAnswer,
+            LeaderCall, PlacementRequest, RouteAnswer, ScanPage, ScanRegions,
+        },
+    },
     limits::{
         CALL_DEADLINE, CALL_RESEND_AFTER, HEARTBEAT_INTERVAL, PLACEMENT_LEADER_TERM_KEPT, REPORT_REGIONS_MAX,
         REPORT_RESEND_AFTER, SCAN_PAGE_REGIONS,
-    },
-    protocol::{OrphanPeer, StoreReport},
-    request::{
-        AllocateIds, AllocateTimestamps, Answer, FindRegion, GetCluster, GetStore, LeaderAnswer, LeaderCall,
-        PlacementRequest, RouteAnswer, ScanPage, ScanRegions,
     },
     testing::identity,
 };

@@ -3,10 +3,9 @@
 use types::{Goal, Pin, PinKind, PinTime, Region, RegionId};
 
 use crate::core::{
-    api::{ChangeRequest, Error, RegionChange, Result},
+    api::{ChangeRequest, Error, RegionChange, Result, request::PinRegions},
     leader::serving::Serving,
     limits::SPLIT_KEYS_MAX,
-    request::PinRegions,
     scheduler::breaks,
 };
 

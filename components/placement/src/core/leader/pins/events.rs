@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use types::{PinKind, RegionId};
 
 use crate::core::{
-    leader::{serving::Serving, soft::Displaced},
+    api::operation::Operation,
+    leader::{cluster::reported::Displaced, serving::Serving},
     limits::PINNED_LEADER_WAIT,
-    operation::Operation,
     scheduler::breaks,
 };
 

@@ -8,11 +8,12 @@ use types::{Feature, Pin, PinKind, PinTime, Region, RegionId, StoreId, WallTime}
 
 use super::{serving::Serving, transact::Transaction};
 use crate::core::{
-    api::Result,
-    directory::Replacement,
-    operation::Operation,
-    request::{LeaderAnswer, PinRegions},
-    rows::Row,
+    api::{
+        Result,
+        operation::Operation,
+        request::{LeaderAnswer, PinRegions},
+    },
+    state::{directory::Replacement, rows::Row},
 };
 
 impl Serving {

@@ -5,7 +5,7 @@
 use types::{DamagedPeer, Digest, Feature, PeerRole, Region, RegionId, Soundness, StoreId};
 
 use super::{Serving, Transaction};
-use crate::core::protocol::Order;
+use crate::core::api::protocol::Order;
 
 impl Serving {
     /// Takes the digests of a store's report, and its damaged peers in place of those that it has named before.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use types::{Digest, PeerId, PeerRole, Region, WallTime};
 
-use crate::core::rows::Verified;
+use crate::core::state::rows::Verified;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Judgement {

@@ -25,15 +25,19 @@ use super::{
     transact::Transaction,
 };
 use crate::core::{
-    api::{Error, Result},
-    directory::Replacement,
+    api::{
+        Error, Result,
+        protocol::Order,
+        request::{Verdict, Verification, VerifyRegion},
+    },
     limits::{
         GOAL_REPEAT_INTERVAL, MOVE_SCRUB_GRACE_PART, SCRUB_DEADLINE, SCRUB_PAUSE_MAX, SCRUB_SKIPS_MAX,
         VERDICT_LIFE, VERDICTS_MAX,
     },
-    protocol::Order,
-    request::{Verdict, Verification, VerifyRegion},
-    rows::{Row, Verified},
+    state::{
+        directory::Replacement,
+        rows::{Row, Verified},
+    },
 };
 
 impl Serving {

@@ -11,7 +11,8 @@ use types::{Digest, PeerIdentity, PeerRole, Region, StoreId, WallTime};
 
 use super::{Run, Serving, Transaction, judge::is_independent};
 use crate::core::{
-    api::OperationState, limits::MOVE_SCRUBS_PER_STORE_MAX, operation::Operation, request::Verdict,
+    api::{OperationState, operation::Operation, request::Verdict},
+    limits::MOVE_SCRUBS_PER_STORE_MAX,
 };
 
 impl Serving {

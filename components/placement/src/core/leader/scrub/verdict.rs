@@ -8,8 +8,8 @@ use super::{
     judge::{Judgement, is_independent, judge},
 };
 use crate::core::{
-    request::Verdict,
-    rows::{Row, Verified},
+    api::request::Verdict,
+    state::rows::{Row, Verified},
 };
 
 impl Serving {

@@ -5,7 +5,7 @@ use std::mem::take;
 use types::StoreStatus;
 
 use super::{scrub::Disks, *};
-use crate::core::need::has_live_majority;
+use crate::core::api::need::has_live_majority;
 
 pub(super) struct Cluster {
     pub(super) bench: Bench,

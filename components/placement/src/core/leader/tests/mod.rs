@@ -22,14 +22,16 @@ use types::{
 
 use super::*;
 use crate::core::{
-    api::Timestamp,
-    limits::STORE_LIVE_WITHIN,
-    protocol::{RegionGoal, ReportAnswer, StoreReport},
-    request::{
-        AllocateIds, AllocateTimestamps, Answer, FindRegion, GetAllStores, GetStore, LeaderAnswer,
-        LeaderCall, LookUp, PlacementRequest, RegisterStore, ScanPage,
+    api::{
+        Timestamp,
+        protocol::{RegionGoal, ReportAnswer, StoreReport},
+        request::{
+            AllocateIds, AllocateTimestamps, Answer, FindRegion, GetAllStores, GetStore, LeaderAnswer,
+            LeaderCall, LookUp, PlacementRequest, RegisterStore, ScanPage,
+        },
     },
-    rows::RowKey,
+    limits::STORE_LIVE_WITHIN,
+    state::rows::RowKey,
     testing::{Group, identity},
 };
 

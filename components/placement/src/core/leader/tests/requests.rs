@@ -4,12 +4,14 @@ use types::{ClusterVersion, StoreState};
 
 use super::{cluster::Cluster, *};
 use crate::core::{
-    api::{ChangeRequest, RegionChange, ScatterRequest},
+    api::{
+        ChangeRequest, RegionChange, ScatterRequest,
+        request::{Call, CancelOperation, ChangeSettings, FinalizeUpgrade, RetireLostStore, SetStoreState},
+    },
     limits::{
         OPERATIONS_ENDED_KEPT, SCATTER_GROUP_BYTES_MAX, SCATTER_REGIONS_MAX, STORE_UNHEARD_KEPT,
         STORES_UNHEARD_MAX,
     },
-    request::{Call, CancelOperation, ChangeSettings, FinalizeUpgrade, RetireLostStore, SetStoreState},
 };
 
 fn after(commands: &str) -> Cluster {

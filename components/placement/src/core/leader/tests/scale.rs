@@ -14,10 +14,12 @@ use types::StoreState;
 
 use super::*;
 use crate::core::{
+    api::{
+        protocol::{BusyRegion, Order, Spread, Traffic},
+        request::ChangeSettings,
+    },
     limits::REPORT_REGIONS_MAX,
-    protocol::{BusyRegion, Order, Spread, Traffic},
-    request::ChangeSettings,
-    rows::Row,
+    state::rows::Row,
 };
 
 const ZONE_COUNT: u64 = 5;

@@ -32,9 +32,11 @@ use types::{PinKind, PinTime, StoreState};
 
 use super::{cluster::Cluster, show::list, *};
 use crate::core::{
-    api::{ChangeRequest, RegionChange, ScatterRequest},
-    protocol::{OrphanPeer, ReportAnswer},
-    request::{CancelOperation, ChangeSettings, PinRegions, SetStoreState},
+    api::{
+        ChangeRequest, RegionChange, ScatterRequest,
+        protocol::{OrphanPeer, ReportAnswer},
+        request::{CancelOperation, ChangeSettings, PinRegions, SetStoreState},
+    },
     scheduler::voters_of,
 };
 

@@ -7,7 +7,7 @@ use super::{
     scripts::{Output, region_id},
     *,
 };
-use crate::core::{
+use crate::core::api::{
     protocol::Order,
     request::{Verdict, VerifyRegion},
 };

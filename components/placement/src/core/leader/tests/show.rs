@@ -3,7 +3,7 @@
 use types::StoreStatus;
 
 use super::{cluster::Cluster, scripts::region_id, *};
-use crate::core::{need::has_live_majority, request::ListOperations};
+use crate::core::api::{need::has_live_majority, request::ListOperations};
 
 impl Cluster {
     /// Answers a question.
@@ -97,7 +97,8 @@ impl Cluster {
     }
 
     fn show_pins(&mut self) -> Vec<String> {
-        let routes = self.call(crate::core::request::ScanPage { range: KeyRange::ALL, limit: 0 }).unwrap();
+        let routes =
+            self.call(crate::core::api::request::ScanPage { range: KeyRange::ALL, limit: 0 }).unwrap();
         let show = |id, pin: &types::Pin| {
             let store = pin.store_id.map(|id| format!(" on {}", self.name(id))).unwrap_or_default();
             let left = pin.until.map_or_else(

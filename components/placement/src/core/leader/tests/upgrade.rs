@@ -3,7 +3,7 @@
 use types::{ClusterSettings, ClusterVersion};
 
 use super::{cluster::Cluster, *};
-use crate::core::{request::FinalizeUpgrade, rows::Row};
+use crate::core::{api::request::FinalizeUpgrade, state::rows::Row};
 
 const OLD: ClusterVersion = ClusterVersion(1);
 const NEW: ClusterVersion = ClusterVersion::LATEST;

@@ -21,7 +21,7 @@
 use types::{ClusterSettings, Epoch, KeyRange, PeerId, PeerIdentity, PeerRole, StoreRecord};
 
 use super::*;
-use crate::core::protocol::Spread;
+use crate::core::api::protocol::Spread;
 
 #[test]
 fn scripts_begin_what_is_written() {

@@ -1,0 +1,201 @@
+//! Changes that operators request: the placement leader checks them against the region as it is, and makes them operations.
+
+use types::{Goal, Objection, PeerIdentity, PeerRole, Region, StoreId, StoreState};
+
+use crate::core::{
+    api::{
+        ChangeRequest, Error, OperationState, RegionChange, Result, operation::Operation,
+        request::LeaderAnswer,
+    },
+    leader::{serving::Serving, transact::Transaction},
+    limits::operations_running_max,
+    scheduler::{provisional_voters_max, voters_of},
+};
+
+impl Serving {
+    /// Begins the operation that an operator asks for. `None`: it waits for the transaction's rows or ids. A request with the id
+    /// of an operation that runs or has ended is that operation, whatever else it says.
+    pub(crate) fn draft_change(
+        &mut self,
+        request: &ChangeRequest,
+        txn: &mut Transaction,
+    ) -> Result<Option<LeaderAnswer>> {
+        let ChangeRequest { region_id, change, change_id, deadline, author, .. } = request;
+        let other_id = if let RegionChange::Merge(id) = change { id } else { region_id };
+        if txn.changes_stores() || txn.has_order_for(*region_id) || txn.has_order_for(*other_id) {
+            return Ok(None);
+        }
+        if *change_id != 0 && self.operations.is_known(*change_id) {
+            return Ok(Some(LeaderAnswer::ChangeRegion(*change_id)));
+        }
+        let (region, goal) = self.check_change(request, txn.begun().count())?;
+        let region = region.clone();
+        let Some(operation) = self.draft(&region, goal, *change_id, *deadline) else { return Ok(None) };
+        let operation_id = operation.id;
+        let mut then_merges = None;
+        if let (RegionChange::Merge(other_id), None) = (change, operation.goal.absorbs()) {
+            then_merges = Some(if region.id == *other_id { *region_id } else { *other_id });
+        }
+        let pin = self.pin_time_of(request, &region, &operation.goal);
+        txn.begin(self.now, Operation { author: author.clone(), then_merges, pin, ..operation });
+        Ok(Some(LeaderAnswer::ChangeRegion(operation_id)))
+    }
+
+    /// Cancels an operation. `None`: it begins or ends with this transaction, so the request waits for the commit.
+    pub(crate) fn draft_cancel(&self, id: u64, txn: &mut Transaction) -> Result<Option<LeaderAnswer>> {
+        if txn.operations().any(|status| status.operation.id == id) {
+            return Ok(None);
+        }
+        let operation = self.operations.find(id).ok_or(Error::OperationNotFound(id))?;
+        if operation.goal.absorbs().is_some() {
+            return Err(Error::Invalid("a merge cannot be cancelled: it ends within seconds".to_owned()));
+        }
+        self.draft_end(operation, OperationState::Cancelled, "an operator cancelled it".to_owned(), txn);
+        Ok(Some(LeaderAnswer::CancelOperation(())))
+    }
+
+    /// Returns the region that carries out a change, and its goal, if the change can begin beside `begun_count` operations
+    /// that are not committed yet.
+    pub(crate) fn check_change(
+        &self,
+        request: &ChangeRequest,
+        begun_count: usize,
+    ) -> Result<(&Region, Goal)> {
+        let ChangeRequest { region_id, change, epoch, change_id, .. } = request;
+        let region = self.find_region(*region_id).ok_or(Error::RegionNotFound(*region_id))?;
+        if *change_id >= self.ids.next_row {
+            return Err(Error::Invalid(format!("{change_id} was never allocated as an id: ask for one")));
+        }
+        if epoch.is_some_and(|epoch| epoch != region.epoch) {
+            return Err(Error::EpochNotMatch { region_id: *region_id, current: region.epoch });
+        }
+        self.check_free(region)?;
+        let (region, goal) = self.goal_of(region, change)?;
+        self.check_goal(region, &goal, true).map_err(|objection| refusal(region, objection))?;
+        self.check_pins(request, region, &goal)?;
+        let count_max = operations_running_max(self.registry.members().count());
+        if self.operations.running().len() + begun_count >= count_max {
+            return Err(Error::Busy { reason: format!("{count_max} operations are running") });
+        }
+        Ok((region, goal))
+    }
+
+    /// Returns the region that carries out a change, and its goal, if the stores that the change names can take part. Only a
+    /// merge may fall to another region.
+    fn goal_of<'a>(&'a self, region: &'a Region, change: &RegionChange) -> Result<(&'a Region, Goal)> {
+        let no_peer = |id| Error::Invalid(format!("region {} has no replica on store {id}", region.id));
+        let find = |id: StoreId| region.find_peer_on(id).ok_or_else(|| no_peer(id));
+        let has_peer = |PeerIdentity { id, store_id, .. }| {
+            Error::Invalid(format!("region {} has peer {id} on store {store_id} already", region.id))
+        };
+        let check_none = |id| region.find_peer_on(id).map_or(Ok(()), |peer| Err(has_peer(peer)));
+        let mut voters: Vec<StoreId> = voters_of(region);
+        let mut learners: Vec<StoreId> = self.wanted_learners(region).map(|peer| peer.store_id).collect();
+        match change {
+            RegionChange::SetStores(wanted) => voters.clone_from(wanted),
+            RegionChange::AddPeer(id) => {
+                check_none(*id)?;
+                voters.push(*id);
+            }
+            RegionChange::RemovePeer(id) if find(*id)?.role == PeerRole::Learner => {
+                learners.retain(|other| other != id);
+                return Ok((region, Goal::on_stores(region, &voters, &learners)));
+            }
+            RegionChange::RemovePeer(id) => voters.retain(|other| other != id),
+            RegionChange::AddLearner(id) => {
+                check_none(*id)?;
+                self.check_stores(region, &[*id])?;
+                learners.push(*id);
+                return Ok((region, Goal::on_stores(region, &voters, &learners)));
+            }
+            RegionChange::PromoteLearner(id) if find(*id)?.role != PeerRole::Learner => {
+                return Err(Error::Invalid(format!("the replica on store {id} is not a learner")));
+            }
+            RegionChange::PromoteLearner(id) => voters.push(*id),
+            RegionChange::Merge(other_id) => return self.merge_goal(region, *other_id),
+            RegionChange::TransferLeader(id) if find(*id)?.role != PeerRole::Voter => {
+                return Err(Error::Invalid(format!("the replica on store {id} does not vote")));
+            }
+            RegionChange::TransferLeader(id) => {
+                self.check_live(*id)?;
+                if self.soft.is_suspected(*id) {
+                    // The agent repeats the request, so a store that has just returned gets the region.
+                    let reason = format!("store {id} is suspected to be down: it cannot become leader");
+                    return Err(Error::Unavailable { reason });
+                }
+                return Ok((region, Goal::Leader(*id)));
+            }
+        }
+        voters.sort_unstable();
+        self.check_stores(region, &voters)?;
+        if matches!(change, RegionChange::SetStores(_)) {
+            self.check_copies(region, voters.len())?;
+        }
+        self.check_provisional(region, &voters)?;
+        // A change of voters does not wait for the learner of a silent store, but removes it.
+        learners.retain(|id| !voters.contains(id) && self.soft.is_live(self.now, *id));
+        Ok((region, Goal::on_stores(region, &voters, &learners)))
+    }
+
+    /// Refuses a goal with fewer copies than the region has and should have.
+    fn check_copies(&self, region: &Region, count: usize) -> Result<()> {
+        let wanted = self.voter_count();
+        if count >= wanted || count >= voters_of(region).len() {
+            return Ok(());
+        }
+        Err(Error::Invalid(format!(
+            "region {} should have {wanted} replicas, not {count}: name {wanted} stores. To empty a store, drain it",
+            region.id
+        )))
+    }
+
+    /// Refuses to give provisional stores a majority of a region's voters.
+    fn check_provisional(&self, region: &Region, ids: &[StoreId]) -> Result<()> {
+        let provisional = || ids.iter().filter(|id| self.registry.is_provisional(**id));
+        let is_too_many = provisional().count() > provisional_voters_max(ids.len());
+        match provisional().find(|id| !voters_of(region).contains(id)) {
+            Some(id) if is_too_many => Err(Error::Invalid(format!(
+                "store {id} has the address of an unresponsive store and may vanish when that one's disk is back: such \
+                 stores get no majority of a region. Start the unresponsive store, or retire it with `sheaf store \
+                 forget`"
+            ))),
+            Some(_) | None => Ok(()),
+        }
+    }
+
+    pub(crate) fn check_stores(&self, region: &Region, ids: &[StoreId]) -> Result<()> {
+        let has_twice = ids.windows(2).any(|pair| pair[0] == pair[1]);
+        if ids.is_empty() || has_twice {
+            let text = "a region needs at least one voter, and not two on one store";
+            return Err(Error::Invalid(text.to_owned()));
+        }
+        for id in ids {
+            self.check_live(*id)?;
+            if region.find_peer_on(*id).is_some() {
+                continue;
+            }
+            if self.registry.member(*id)?.state == StoreState::Draining {
+                return Err(Error::Invalid(format!("store {id} is being drained: it accepts no replicas")));
+            }
+            if self.is_full(*id) {
+                return Err(Error::Invalid(format!("store {id} is full: it accepts no replicas")));
+            }
+        }
+        Ok(())
+    }
+
+    fn check_live(&self, id: StoreId) -> Result<()> {
+        self.registry.member(id)?;
+        if self.soft.may_be_live(self.now, id) {
+            return Ok(());
+        }
+        Err(Error::Invalid(format!("store {id} has not reported for a while: nothing can move there")))
+    }
+}
+
+/// Returns the answer to an operator whose change a region cannot afford. The agent repeats the request while stores may return
+/// or catch up.
+pub(crate) fn refusal(region: &Region, objection: Objection) -> Error {
+    let reason = format!("region {} cannot change: {objection}", region.id);
+    if objection == Objection::Disputed { Error::Invalid(reason) } else { Error::Unavailable { reason } }
+}

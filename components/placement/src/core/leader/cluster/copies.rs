@@ -1,0 +1,97 @@
+//! The placement leader's question to [`types::Copies`]. No operation begins or goes on against the answer.
+
+use types::{Copies, CopyFacts, Feature, Goal, Objection, PeerId, PeerIdentity, Region};
+
+use crate::core::{
+    api::{OperationState, operation::Operation},
+    leader::serving::Serving,
+    limits::OBJECTION_WAIT,
+};
+
+impl Serving {
+    /// Returns the copies of a region by the reports of its leader and its stores, without regard to a dispute.
+    pub(crate) fn copies<'a>(
+        &'a self,
+        region: &'a Region,
+    ) -> Copies<'a, impl Fn(&PeerIdentity) -> CopyFacts> {
+        let [down, pending] = self.soft.troubled_peers(region);
+        let facts = move |&PeerIdentity { id, store_id, .. }: &PeerIdentity| CopyFacts {
+            is_heard: self.soft.may_be_live(self.now, store_id)
+                && !self.soft.is_suspected(store_id)
+                && !down.contains(&id),
+            is_current: !pending.contains(&id),
+            is_whole: !self.soft.scrubs.is_damaged(region.id, id),
+        };
+        Copies { peers: &region.peers, is_disputed: false, facts }
+    }
+
+    /// Checks that a region can spare the copies that a goal takes. In a dispute it can spare only those that an operator
+    /// removes. A drain names none: its store may be the right one.
+    pub(crate) fn check_goal(
+        &self,
+        region: &Region,
+        goal: &Goal,
+        is_of_operator: bool,
+    ) -> Result<(), Objection> {
+        let is_disputed = |region: &Region| self.verified_of(region.id).is_disputed;
+        if let Some((source_id, _)) = goal.absorbs() {
+            let mut both = self.find_region(source_id).into_iter().chain([region]);
+            return both
+                .try_for_each(|it| Copies { is_disputed: is_disputed(it), ..self.copies(it) }.check_all());
+        } else if goal.has_peers_of(region) {
+            return Ok(());
+        }
+        let copies = Copies { is_disputed: is_disputed(region), ..self.copies(region) };
+        self.soft.link_reports.links().check_change(&copies, goal.peers())?;
+        if !is_of_operator {
+            return copies.check_change(goal.peers());
+        }
+        copies.check_named_change(goal.peers())?;
+        // A leader that is not told of the dispute would wait.
+        let is_told = self.settings.cluster_version.has(Feature::Healing);
+        if is_told { Ok(()) } else { self.copies(region).check_change(goal.peers()) }
+    }
+
+    /// Returns the replicas that must be compared before an operation gets its goal; `None` if it need not wait.
+    pub(crate) fn awaited_comparison(&self, operation: &Operation) -> Option<Vec<PeerId>> {
+        let region = self.find_region(operation.region_id)?;
+        if operation.goal.peers().is_empty()
+            || self.soft.scrubs.cleared_moves.contains(&operation.id)
+            || !self.settings.cluster_version.has(Feature::Scrub)
+        {
+            return None;
+        }
+        // A store that has only missed a few heartbeats is not lost, so dropping its replica is no repair.
+        let known = self.copies(region);
+        let facts = |peer: &PeerIdentity| CopyFacts {
+            is_heard: self.soft.may_be_live(self.now, peer.store_id)
+                && self.registry.member(peer.store_id).is_ok(),
+            ..(known.facts)(peer)
+        };
+        Copies { peers: &region.peers, is_disputed: self.verified_of(region.id).is_disputed, facts }
+            .to_compare_before(operation.goal.peers())
+    }
+
+    /// Ends an operation for which the region's leader would wait in vain, so that the scheduler can choose other copies.
+    pub(crate) fn objected(
+        &self,
+        operation: &Operation,
+        region: &Region,
+    ) -> Option<(OperationState, String)> {
+        let objection = self.check_goal(region, &operation.goal, operation.why.is_empty()).err()?;
+        let is_final = match objection {
+            Objection::Disputed => true,
+            // No other goal could be reached either.
+            Objection::NoMajority => false,
+            Objection::NoMajorityLeft
+            | Objection::Disconnected
+            | Objection::LastCopy
+            | Objection::Unreliable(_)
+            | Objection::Corrupt(_) => {
+                self.soft.time_without_progress(self.now, operation.id) >= OBJECTION_WAIT
+            }
+        };
+        (is_final && !region.configuration().is_joint())
+            .then(|| (OperationState::Failed, objection.to_string()))
+    }
+}

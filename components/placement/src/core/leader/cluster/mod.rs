@@ -1,0 +1,10 @@
+pub(super) mod changes;
+pub(super) mod copies;
+pub(super) mod load;
+pub(super) mod merges;
+pub(super) mod moves;
+pub(super) mod reported;
+pub(super) mod retire;
+pub(super) mod safe_points;
+pub(super) mod settings;
+pub(super) mod upgrade;

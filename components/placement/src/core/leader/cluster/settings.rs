@@ -1,0 +1,296 @@
+//! Changes of the cluster's settings.
+
+use std::{ops::RangeInclusive, time::Duration};
+
+use types::{AccessRole, Balancing, ClusterSettings, Feature, Rights, WallTime};
+
+use crate::core::{
+    api::{Error, request::ChangeSettings},
+    leader::serving::Serving,
+    limits::{
+        BACKUP_AGE_MAX, BACKUP_AGE_MIN, BACKUP_RECORD_BYTES_MAX, GRANTS_BYTES_MAX, MERGE_AFTER_MAX,
+        MERGE_AFTER_MIN, REPLACE_AFTER_MAX, REPLACE_AFTER_MIN, SCRUB_EVERY_MAX, SCRUB_EVERY_MIN,
+        SESSION_LIFE_MAX, SESSION_LIFE_MIN, VERSION_LIFE_MAX, VERSION_LIFE_MIN, VOTER_COUNTS,
+    },
+};
+
+impl Serving {
+    pub(crate) fn check_settings(&self, request: &ChangeSettings) -> Result<(), Error> {
+        let refusal = "the replicas of an unresponsive store cannot be replaced";
+        check_time(request.replace_after, REPLACE_AFTER_MIN..=REPLACE_AFTER_MAX, refusal)?;
+        check_time(
+            request.session_life,
+            SESSION_LIFE_MIN..=SESSION_LIFE_MAX,
+            "clients' sessions cannot expire",
+        )?;
+        check_time(
+            request.merge_after.filter(|time| !time.is_zero()),
+            MERGE_AFTER_MIN..=MERGE_AFTER_MAX,
+            "unused regions cannot be merged",
+        )?;
+        check_time(
+            request.backup_max_age.filter(|time| !time.is_zero()),
+            BACKUP_AGE_MIN..=BACKUP_AGE_MAX,
+            "a backup cannot be overdue",
+        )?;
+        check_time(
+            request.version_life,
+            VERSION_LIFE_MIN..=VERSION_LIFE_MAX,
+            "old versions cannot be removed",
+        )?;
+        let scrub_every = request.scrub_every.filter(|time| !time.is_zero());
+        check_time(scrub_every, SCRUB_EVERY_MIN..=SCRUB_EVERY_MAX, "replicas cannot be compared again")?;
+        if let Some(count) = request.voter_count.filter(|count| !VOTER_COUNTS.contains(count)) {
+            let why = if count.is_multiple_of(2) && count > 0 {
+                ": an even number survives no more failures than one less"
+            } else {
+                ""
+            };
+            return Err(Error::Invalid(format!("a region has 1, 3, 5 or 7 replicas, not {count}{why}")));
+        }
+        let zones = request.leader_zones.as_deref().unwrap_or_default();
+        for (at, zone) in zones.iter().enumerate() {
+            if zones[..at].contains(zone) {
+                return Err(Error::Invalid(format!("zone {zone:?} is named twice")));
+            }
+            if zone.is_empty() || self.registry.records().all(|store| store.location()[0] != zone) {
+                return Err(Error::Invalid(format!(
+                    "no store is in zone {zone:?}: `sheaf store list` shows the labels of the stores"
+                )));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Returns the settings after a change. A change without effect succeeds at any revision, because it may be a retry.
+pub(crate) fn changed(
+    old: &ClusterSettings,
+    request: ChangeSettings,
+    now: WallTime,
+) -> Result<ClusterSettings, Error> {
+    fn set<T: PartialEq>(setting: &mut T, value: Option<T>) -> bool {
+        value.is_some_and(|value| std::mem::replace(setting, value) != *setting)
+    }
+    let mut new = old.clone();
+    new.grants.extend(request.grant.clone());
+    set(&mut new.last_backup, request.last_backup.clone().map(Some));
+    record_restore(&mut new, &request)?;
+    request.new_keyspace.map_or(Ok(()), |keyspace| new.add_keyspace(keyspace)).map_err(Error::Invalid)?;
+    let changes = [
+        ("balancing", set(&mut new.is_balancing, request.is_balancing)),
+        ("replace_after", set(&mut new.replace_after, request.replace_after)),
+        ("session_life", set(&mut new.session_life, request.session_life)),
+        ("leader_zones", set(&mut new.leader_zones, request.leader_zones)),
+        ("merge_after", set(&mut new.merge_after, request.merge_after)),
+        ("backup_max_age", set(&mut new.backup_max_age, request.backup_max_age)),
+        ("version_life", set(&mut new.version_life, request.version_life.map(Some))),
+        ("copies", set(&mut new.voter_count, request.voter_count)),
+        ("balance_by", set(&mut new.balance_by, request.balance_by)),
+        ("scrub_every", set(&mut new.scrub_every, request.scrub_every.map(Some))),
+    ];
+    new.is_trimming |= new.voter_count < old.voter_count;
+    check_records(old, &new)?;
+    if new == *old {
+        return Ok(new);
+    }
+    if request.expected_revision.is_some_and(|expected| expected != old.revision) {
+        return Err(Error::Invalid(
+            "another change of the settings came first: look at them, and retry".to_owned(),
+        ));
+    }
+    if let Some((name, rights)) = &request.grant {
+        check_author(old, &request.author, name, rights)?;
+    }
+    let sizes = new.grants.iter().map(|(name, rights)| name.len() + rights.prefixes.concat().len());
+    if sizes.sum::<usize>() > GRANTS_BYTES_MAX {
+        return Err(Error::Invalid(format!(
+            "names and prefixes of roles take at most {GRANTS_BYTES_MAX} bytes: name roles in certificates"
+        )));
+    }
+    new.revision += 1;
+    for (name, _) in changes.into_iter().filter(|(_, is_changed)| *is_changed) {
+        new.changed.insert(name.to_owned(), (request.author.clone(), now));
+    }
+    Ok(new)
+}
+
+/// Notes the beginning of a restore, a new owner, or the end.
+fn record_restore(settings: &mut ClusterSettings, request: &ChangeSettings) -> Result<(), Error> {
+    let refused = |text: &str| Err(Error::Invalid(text.to_owned()));
+    let (mut restores, begun) = (settings.restores(), request.begun_restore.as_deref().cloned());
+    let has_owners = settings.cluster_version.has(Feature::RestoreOwners);
+    let has_owner = restores.open.iter().chain(&begun).any(|open| open.owner > 0);
+    match request.seen_restore_revision {
+        Some(_) if !has_owners => {
+            return refused("this needs cluster version 3: run `sheaf upgrade finalize`");
+        }
+        Some(seen) => {
+            if !restores.compare_and_set(seen, begun) {
+                return refused("another command has begun or ended a restore: look at `sheaf status`");
+            }
+        }
+        None if begun.is_none() && request.ended_restore.is_none() => {}
+        // Such a caller would not fence the owner.
+        None if has_owner => {
+            return refused("the restore has an owner: use a binary that knows cluster version 3");
+        }
+        None => {
+            restores.open.take_if(|open| request.ended_restore.as_deref() == Some(open));
+            if begun.is_some_and(|begun| *restores.open.get_or_insert_with(|| begun.clone()) != begun) {
+                return refused("another restore has not ended: `sheaf status` names it");
+            }
+            restores.revision += u64::from(has_owners && restores != settings.restores());
+        }
+    }
+    (settings.restore, settings.restore_revision) = (restores.open.map(Box::new), restores.revision);
+    Ok(())
+}
+
+/// Refuses settings and records that an older binary would drop, or that are too large for the row.
+fn check_records(old: &ClusterSettings, settings: &ClusterSettings) -> Result<(), Error> {
+    let ClusterSettings { backup_max_age, last_backup, restore, cluster_version, .. } = settings;
+    let used = [
+        (Feature::BackupRecords, !backup_max_age.is_zero() || last_backup.is_some() || restore.is_some()),
+        (Feature::Transactions, settings.version_life.is_some()),
+        (
+            Feature::Balancing,
+            settings.voter_count != old.voter_count || settings.balance_by != Balancing::default(),
+        ),
+        (Feature::Scrub, settings.scrub_every.is_some()),
+    ];
+    if used.into_iter().any(|(feature, is_used)| is_used && !cluster_version.has(feature)) {
+        return Err(Error::Invalid("this needs cluster version 2: run `sheaf upgrade finalize`".to_owned()));
+    }
+    let restore = restore
+        .iter()
+        .map(|it| it.backup_id.len() + it.origin.len() + it.range.start_key.len() + it.range.end_key.len());
+    if restore
+        .chain(last_backup.iter().map(|last| last.id.len()))
+        .any(|bytes| bytes > BACKUP_RECORD_BYTES_MAX)
+    {
+        return Err(Error::Invalid(format!(
+            "the record of a backup or a restore takes at most {BACKUP_RECORD_BYTES_MAX} bytes"
+        )));
+    }
+    Ok(())
+}
+
+/// Refuses a grant after which its author would be no operator, so that one operator always remains. The placement leader sees no
+/// certificate: it goes by the name that the asking store reports, and that store checks serial numbers.
+fn check_author(old: &ClusterSettings, author: &str, name: &str, rights: &Rights) -> Result<(), Error> {
+    if author.is_empty() || old.grants.get(author).is_some_and(|own| own.role.is_none()) {
+        return Err(Error::Invalid(format!("{author:?} is not an operator, and cannot change roles")));
+    }
+    if name == author && rights.role != Some(AccessRole::Operator) {
+        return Err(Error::Invalid(
+            "you may be the last operator: only another operator can take your role".to_owned(),
+        ));
+    }
+    Ok(())
+}
+
+/// Refuses a time outside its bounds. `refusal` says what cannot happen after that time.
+fn check_time(time: Option<Duration>, bounds: RangeInclusive<Duration>, refusal: &str) -> Result<(), Error> {
+    match time {
+        Some(time) if !bounds.contains(&time) => {
+            let (min, max) = (bounds.start(), bounds.end());
+            Err(Error::Invalid(format!("{refusal} after {time:?}: name {min:?} to {max:?}")))
+        }
+        Some(_) | None => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn revoke(
+        settings: &ClusterSettings,
+        author: &str,
+        name: &str,
+        expected_revision: Option<u64>,
+    ) -> Result<ClusterSettings, Error> {
+        let (grant, author) = (Some((name.to_owned(), Rights::default())), author.to_owned());
+        let request = ChangeSettings { grant, expected_revision, author, ..ChangeSettings::default() };
+        changed(settings, request, WallTime(1))
+    }
+
+    #[test]
+    fn of_two_operators_who_revoke_each_other_one_stays() {
+        let first = revoke(&ClusterSettings::default(), "bob", "ada", Some(0)).expect("it comes first");
+        assert!(revoke(&first, "ada", "bob", Some(0)).is_err());
+        assert!(revoke(&first, "carol", "bob", Some(0)).is_err(), "the revision alone refuses it");
+        assert_eq!(revoke(&first, "bob", "ada", Some(0)), Ok(first), "a retry succeeds, and changes nothing");
+    }
+
+    #[test]
+    fn only_a_caller_that_has_seen_the_last_change_replaces_an_owner() -> Result<(), Error> {
+        let restore = |owner| Some(Box::new(types::OpenRestore { owner, ..Default::default() }));
+        let change = |settings: &ClusterSettings, seen_restore_revision, begun_restore| {
+            let request = ChangeSettings {
+                begun_restore,
+                ended_restore: restore(0),
+                seen_restore_revision,
+                ..Default::default()
+            };
+            changed(settings, request, WallTime(1))
+        };
+        let at =
+            |feature: Feature| ClusterSettings { cluster_version: feature.since(), ..Default::default() };
+        assert!(
+            [Some(0), None]
+                .iter()
+                .all(|seen| change(&at(Feature::BackupRecords), *seen, restore(5)).is_err())
+        );
+        let first = change(&at(Feature::RestoreOwners), Some(0), restore(5))?;
+        assert_eq!(change(&first, Some(0), restore(5))?, first, "a retry changes nothing");
+        assert!(change(&first, Some(0), restore(6)).is_err() && change(&first, None, None).is_err());
+        let ended = change(&change(&first, Some(1), restore(6))?, Some(2), None)?;
+        assert_eq!(ended.restores(), types::Restores { open: None, revision: 3 });
+        assert!(
+            change(&ended, Some(1), None).is_err(),
+            "the former owner learns that it has not ended the restore"
+        );
+        assert!(change(&ended, Some(0), restore(5)).is_err(), "a late beginning opens nothing");
+        assert_eq!(
+            change(&ended, None, restore(0))?.restore_revision,
+            4,
+            "others notice a restore without an owner"
+        );
+        Ok(())
+    }
+
+    #[test]
+    fn one_restore_is_open_at_a_time_from_version_2_on() {
+        let restore =
+            |id: &str| Some(Box::new(types::OpenRestore { backup_id: id.to_owned(), ..Default::default() }));
+        let change = |settings: &ClusterSettings, begun_restore, ended_restore| {
+            changed(
+                settings,
+                ChangeSettings { begun_restore, ended_restore, ..Default::default() },
+                WallTime(1),
+            )
+        };
+        assert!(change(&ClusterSettings::default(), restore("a"), None).is_err(), "version 1 would drop it");
+        let settings =
+            ClusterSettings { cluster_version: Feature::BackupRecords.since(), ..Default::default() };
+        let open = change(&settings, restore("a"), None).expect("none is open");
+        assert_eq!(change(&open, restore("a"), None).as_ref(), Ok(&open), "a retry changes nothing");
+        assert!(change(&open, restore("b"), None).is_err());
+        assert_eq!(
+            change(&open, None, restore("b")).as_ref(),
+            Ok(&open),
+            "a late end leaves another restore open"
+        );
+        assert_eq!(change(&open, None, restore("a")).map(|ended| ended.restore), Ok(None));
+    }
+
+    #[test]
+    fn the_last_operator_stays_although_the_asking_store_checks_nothing() {
+        let settings = revoke(&ClusterSettings::default(), "bob", "ada", None).expect("bob stays");
+        for author in ["bob", "ada", ""] {
+            assert!(revoke(&settings, author, "bob", None).is_err(), "{author:?}");
+        }
+    }
+}
