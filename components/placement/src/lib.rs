@@ -9,10 +9,9 @@
 //!   server (PD service, admin)     store (leader reports)        other stores
 //!        │ Client::request              │ PlacementClient             │ PlacementMessage
 //!  ┌─────▼──────────────────────────────▼─────────────────────────────▼────┐
-//!  │ PlacementWorker: one actor a store                                     │
-//!  │  agent  (every store): passes calls on to the placement leader, remembers routes,  │
-//!  │          lays this store's own newer descriptors over its answers      │
-//!  │  placement leader   (acts only where group 1 is led): rows + soft state → effects  │
+//!  │ PlacementWorker: one actor a store                                    │
+//!  │  agent (every store): forwards calls, caches routes, reports          │
+//!  │  placement leader (where group 1 is led): rows + reports → effects    │
 //!  └─────┬───────────────────────────────┬─────────────────────────────┬────┘
 //!        │ Store::submit, read, admin    │ Transport                   │ PlacementEvents
 //! ```
@@ -26,7 +25,7 @@
 //! A process without a store id has neither store nor placement: it sends its record to any store of the cluster, which
 //! runs [`RegisterStore`] for it. [`Bootstrapping`] decides which process bootstraps a cluster.
 //!
-//! Start reading with `core/api/request.rs`, then `core/leader/mod.rs`.
+//! `core/mod.rs` has a map of the folders. Start reading with `core/api/request.rs`, then `core/leader/mod.rs`.
 
 pub mod core;
 mod worker;

@@ -1,14 +1,13 @@
 //! Operations: changes of one region that placement records and sees through to their end.
+//!
+//! A move may outlast the placement leader that began it. So its row holds the goal, and no list of steps. Stage and
+//! progress follow from the goal and the region's reported state, and any placement leader derives the same.
 
-use std::{
-    collections::{BTreeMap, VecDeque},
-    time::Duration,
-};
+use std::time::Duration;
 
 use types::{Epoch, Goal, PeerId, PeerIdentity, PeerRole, PinTime, Region, RegionId, StoreId, WallTime};
 
 use super::{OperationState, OperationStatus, need::has_live_majority, protocol::RegionGoal};
-use crate::core::limits::OPERATIONS_ENDED_KEPT;
 
 /// A change of one region: a row while it runs, and for a while after its end.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -41,14 +40,6 @@ pub(crate) struct Seen<'a> {
     pub pending_peers: &'a [PeerId],
 }
 
-/// The running operations, at most one a region, and the last ones that ended.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Operations {
-    running: BTreeMap<u64, Operation>,
-    by_region: BTreeMap<RegionId, u64>,
-    ended: VecDeque<OperationStatus>,
-}
-
 impl Operation {
     /// Returns the regions that have no other operation meanwhile.
     pub(crate) fn region_ids(&self) -> impl Iterator<Item = RegionId> {
@@ -61,13 +52,11 @@ impl Operation {
 
     /// Returns the change in words that follow "region 7".
     pub(crate) fn describe(&self, region: &Region) -> String {
-        let list =
-            |ids: Vec<String>| format!("store{} {}", if ids.len() == 1 { "" } else { "s" }, ids.join(", "));
         let without = |all: &[PeerIdentity], others: &[PeerIdentity]| {
             let lacking = all.iter().filter(|peer| others.iter().all(|other| other.id != peer.id));
             let mut ids: Vec<StoreId> = lacking.map(|peer| peer.store_id).collect();
             ids.sort_unstable();
-            (!ids.is_empty()).then(|| list(ids.iter().map(StoreId::to_string).collect()))
+            (!ids.is_empty()).then(|| name_stores(ids.iter().map(StoreId::to_string).collect()))
         };
         let peers = self.goal.peers();
         match (&self.goal, without(&region.peers, peers), without(peers, &region.peers)) {
@@ -189,58 +178,7 @@ fn has_role(region: &Region, peer: &PeerIdentity) -> bool {
     region.find_peer(peer.id).is_some_and(|current| current.role == peer.role)
 }
 
-impl Operations {
-    /// Takes the row of an operation, which has begun or ended.
-    pub(crate) fn insert(&mut self, status: OperationStatus) {
-        let OperationStatus { operation, state, .. } = &status;
-        if *state == OperationState::Running {
-            for id in operation.region_ids() {
-                let other = self.by_region.insert(id, operation.id);
-                debug_assert!(
-                    other.is_none_or(|id| id == operation.id),
-                    "a region has one operation at a time"
-                );
-            }
-            self.running.insert(operation.id, status.operation);
-        } else {
-            self.running.remove(&operation.id);
-            self.by_region.retain(|_, id| *id != operation.id);
-            self.ended.push_back(status);
-        }
-    }
-
-    pub(crate) fn forget(&mut self, id: u64) {
-        self.ended.retain(|status| status.operation.id != id);
-    }
-
-    /// Returns the oldest ended operations, for which there is no room when `more` have ended.
-    pub(crate) fn to_forget(&self, more: usize) -> impl Iterator<Item = u64> {
-        let count = (self.ended.len() + more).saturating_sub(OPERATIONS_ENDED_KEPT);
-        self.ended.iter().take(count).map(|status| status.operation.id)
-    }
-
-    /// Returns the running operations, in order of id.
-    pub(crate) fn running(&self) -> impl ExactSizeIterator<Item = &Operation> {
-        self.running.values()
-    }
-
-    /// Returns a running operation.
-    pub(crate) fn find(&self, id: u64) -> Option<&Operation> {
-        self.running.get(&id)
-    }
-
-    /// Returns whether an operation runs, or is remembered.
-    pub(crate) fn is_known(&self, id: u64) -> bool {
-        self.running.contains_key(&id) || self.ended.iter().any(|status| status.operation.id == id)
-    }
-
-    /// Returns the running operation of a region.
-    pub(crate) fn find_by_region(&self, region_id: RegionId) -> Option<&Operation> {
-        self.by_region.get(&region_id).and_then(|id| self.running.get(id))
-    }
-
-    /// Returns the operations that ended, the last one last.
-    pub(crate) fn ended(&self) -> impl DoubleEndedIterator<Item = &OperationStatus> {
-        self.ended.iter()
-    }
+/// Returns "store 1", or "stores 1, 2".
+pub(crate) fn name_stores(ids: Vec<String>) -> String {
+    format!("store{} {}", if ids.len() == 1 { "" } else { "s" }, ids.join(", "))
 }

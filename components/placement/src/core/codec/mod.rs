@@ -1,4 +1,4 @@
-//! Rows and messages as bytes: the only room of this crate that knows protobuf. It checks input from disk and network once,
+//! Rows and messages as bytes: the only module of this crate that knows protobuf. It checks input from disk and network once,
 //! and returns an [`Error`] for malformed input.
 
 mod reports;

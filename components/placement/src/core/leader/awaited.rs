@@ -3,7 +3,7 @@
 
 use types::{Epoch, Instant, RegionId};
 
-use super::{Effect, serving::Serving};
+use super::serving::Serving;
 use crate::core::{
     api::{
         Error,
@@ -35,8 +35,8 @@ impl Serving {
         if self.awaited.iter().any(|awaited| awaited.caller == caller) {
             return Ok(());
         }
-        super::writes::check_room(self.awaited.len())?;
-        let until = self.now.monotonic + REGION_AWAITED_MAX;
+        super::check_room(self.awaited.len())?;
+        let until = self.cluster.now.monotonic + REGION_AWAITED_MAX;
         self.awaited.push(Awaited { caller, region_id, epoch, until });
         Ok(())
     }
@@ -45,13 +45,13 @@ impl Serving {
     pub(super) fn answer_awaited(&mut self) {
         let mut awaited = std::mem::take(&mut self.awaited);
         awaited.retain(|Awaited { caller, region_id, epoch, until }| {
-            let route = self.directory.find_by_id(*region_id).map(|region| self.route(region));
+            let route = self.cluster.directory.find_by_id(*region_id).map(|region| self.route(region));
             let is_here = route.as_ref().is_some_and(|route| route.is_as_awaited(*epoch));
-            let is_over = is_here || *until <= self.now.monotonic;
+            let is_over = is_here || *until <= self.cluster.now.monotonic;
             if is_over {
                 let answer =
                     Response::Answer(LeaderAnswer::LookUp(Box::new(RouteAnswer { route, next: None })));
-                self.effects.push(Effect::Respond(*caller, answer));
+                self.outbox.respond(*caller, answer);
             }
             !is_over
         });

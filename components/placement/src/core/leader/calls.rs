@@ -3,14 +3,14 @@
 
 use types::{Region, RegionRoute, StoreId, StoreRecord, StoreStatus};
 
-use super::{Effect, serving::Serving, writes::check_room};
+use super::{Effect, serving::Serving};
 use crate::core::{
     api::{
         Error, Result, check_count,
         protocol::{Caller, Request, Response},
         request::{Call, FindRegion, LeaderAnswer, LeaderCall, LookUp, RelayedChange, RouteAnswer, ScanPage},
     },
-    limits::{IDS_PER_CALL_MAX, SCAN_PAGE_REGIONS, TSO_BATCH_MAX},
+    limits::{IDS_PER_CALL_MAX, SCAN_PAGE_REGIONS},
     state::directory::{first_page, key_bytes},
 };
 
@@ -18,9 +18,11 @@ impl Serving {
     pub(super) fn on_request(&mut self, caller: Caller, request: Request) {
         let response = match request {
             // Any certificate of a store opens a lane, under any id that no member has.
-            Request::Call(call) if call.is_change() && self.registry.member(caller.store_id).is_err() => {
+            Request::Call(call)
+                if call.is_change() && self.cluster.registry.member(caller.store_id).is_err() =>
+            {
                 let (change, error) = RelayedChange::refused(caller.store_id, Call::Leader(call));
-                self.effects.push(Effect::Record(change));
+                self.outbox.effects.push(Effect::Record(change));
                 Err(error)
             }
             Request::Call(call) => {
@@ -31,7 +33,7 @@ impl Serving {
                 self.on_report(caller.store_id, *report).map(Box::new).map(Response::Report)
             }
         };
-        self.effects.push(Effect::Respond(caller, response.unwrap_or_else(Response::Failed)));
+        self.outbox.respond(caller, response.unwrap_or_else(Response::Failed));
     }
 
     /// Returns the answer to a question, or `None` if the caller has to wait.
@@ -42,32 +44,28 @@ impl Serving {
             }
             LeaderCall::LookUp(LookUp(find)) => LeaderAnswer::LookUp(Box::new(self.look_up(&find))),
             LeaderCall::ScanPage(page) => LeaderAnswer::ScanPage(self.scan(&page)),
-            LeaderCall::GetStore(args) => {
-                LeaderAnswer::GetStore(self.registry.find(args.store_id).map(|row| self.store_status(row)))
-            }
+            LeaderCall::GetStore(args) => LeaderAnswer::GetStore(
+                self.cluster.registry.find(args.store_id).map(|row| self.store_status(row)),
+            ),
             LeaderCall::GetAllStores(args) => {
-                let rows = self.registry.records().filter(|row| args.includes(row));
+                let rows = self.cluster.registry.records().filter(|row| args.includes(row));
                 LeaderAnswer::GetAllStores(rows.map(|row| self.store_status(row)).collect())
             }
             LeaderCall::ListOperations(args) => {
-                LeaderAnswer::ListOperations(self.list_operations(args.region_id))
+                LeaderAnswer::ListOperations(self.cluster.list_operations(args.region_id))
             }
             LeaderCall::ReportWait(args) => {
-                LeaderAnswer::ReportWait(self.waits.report(self.now.monotonic, args))
+                LeaderAnswer::ReportWait(self.waits.report(self.cluster.now.monotonic, args))
             }
-            LeaderCall::VerifyRegion(args) => LeaderAnswer::VerifyRegion(self.verify(args)?),
+            LeaderCall::VerifyRegion(args) => LeaderAnswer::VerifyRegion(self.scrubber().verify(args)?),
             LeaderCall::Rehearse(args) => LeaderAnswer::Rehearse(self.rehearse(args)?),
             LeaderCall::AllocateTimestamps(args) => {
-                check_count(u64::from(args.count), u64::from(TSO_BATCH_MAX), "timestamps")?;
-                check_room(self.timestamps.waiting.len())?;
-                self.timestamps.waiting.push((caller, args.count));
-                self.timestamps.is_used = true;
-                return Ok(None);
+                return self.timestamps.add(caller, args.count).map(|()| None);
             }
             LeaderCall::ScatterRegions(request) => {
-                self.scatters.add(self.now, caller, request.clone())?;
-                self.effects.push(Effect::Record(RelayedChange::begun(caller.store_id, request)));
-                self.timers.schedule_soon(self.now);
+                self.scatters.add(self.cluster.now, caller, request.clone())?;
+                self.outbox.effects.push(Effect::Record(RelayedChange::begun(caller.store_id, request)));
+                self.timers.schedule_soon(self.cluster.now);
                 return Ok(None);
             }
             LeaderCall::AllocateIds(args) => {
@@ -75,11 +73,11 @@ impl Serving {
                 return self.enqueue(Some(caller), call).map(|()| None);
             }
             LeaderCall::ChangeSettings(ref args) => {
-                self.check_settings(args)?;
+                self.cluster.check_settings(args)?;
                 return self.enqueue(Some(caller), call).map(|()| None);
             }
             LeaderCall::RegisterStore(args)
-                if args.record.id != StoreId(0) && !self.registry.may_have_lost(args.record.id) =>
+                if args.record.id != StoreId(0) && !self.cluster.registry.may_have_lost(args.record.id) =>
             {
                 let text = format!("store {} has an id and registers by its reports", args.record.id);
                 return Err(Error::Invalid(text));
@@ -102,29 +100,30 @@ impl Serving {
         let route = |region| self.route(region);
         match find {
             FindRegion::ByKey(key) => {
-                RouteAnswer { route: Some(route(self.directory.find(key))), next: None }
+                RouteAnswer { route: Some(route(self.cluster.directory.find(key))), next: None }
             }
             FindRegion::BeforeKey(key) => RouteAnswer {
-                route: self.directory.find_previous(key).map(route),
-                next: Some(route(self.directory.find(key))),
+                route: self.cluster.directory.find_previous(key).map(route),
+                next: Some(route(self.cluster.directory.find(key))),
             },
             FindRegion::ById(region_id) | FindRegion::Awaited { region_id, .. } => {
-                RouteAnswer { route: self.directory.find_by_id(*region_id).map(route), next: None }
+                RouteAnswer { route: self.cluster.directory.find_by_id(*region_id).map(route), next: None }
             }
         }
     }
 
     fn scan(&self, ScanPage { range, limit }: &ScanPage) -> Vec<RegionRoute> {
         let limit = if *limit == 0 { SCAN_PAGE_REGIONS } else { SCAN_PAGE_REGIONS.min(*limit) };
-        let regions = first_page(self.directory.scan(range), limit as usize, |it| key_bytes(&it.range));
+        let regions =
+            first_page(self.cluster.directory.scan(range), limit as usize, |it| key_bytes(&it.range));
         regions.map(|region| self.route(region)).collect()
     }
 
     pub(super) fn route(&self, region: &Region) -> RegionRoute {
-        self.soft.route(self.now, region, self.soundness_of(region), self.pins_of(region.id).to_vec())
+        self.cluster.route(region, self.pins.of(region.id).to_vec())
     }
 
     fn store_status(&self, record: &StoreRecord) -> StoreStatus {
-        self.soft.store_status(self.now, record, self.stuck_stores.text(record.id))
+        self.cluster.store_status(record, self.stuck_stores.text(record.id))
     }
 }

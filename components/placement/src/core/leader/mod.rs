@@ -8,20 +8,30 @@
 //!
 //! Every input is an event with the time, and every output an [`Effect`], which the shell carries out. A serving placement
 //! leader holds all rows and has at most one transaction under way. If the outcome of a transaction is unknown, the
-//! placement leader reads its rows again: it never guesses them. Leaders, loads and the times of reports are soft state.
+//! placement leader reads its rows again: it never guesses them. Leaders, loads and the times of reports are reported state.
 //! They survive that, and end with the leadership.
+//!
+//! | modules | subject |
+//! | --- | --- |
+//! | `serving`, with `calls`, `awaited`, `reports`, `writes`, `operations`, `view`, `transact` | takes events, and calls the parts below |
+//! | `scrub`, `pins`, `scatter`, `timestamps` | mechanisms that own their state, and do not call each other |
+//! | `cluster` | the committed rows and the reports, and the rules that need nothing else |
+//! | `transaction`, `outbox`, `timers` | the outputs of a round: rows, messages, and the next deadline |
 
 mod awaited;
 mod calls;
 mod cluster;
 mod operations;
+mod outbox;
 mod pins;
 mod reports;
 mod scatter;
 mod scrub;
-mod scrub_state;
 mod serving;
+mod timers;
+mod timestamps;
 mod transact;
+mod transaction;
 mod view;
 mod writes;
 
@@ -32,7 +42,7 @@ use bytes::Bytes;
 use telemetry::names;
 use types::{ClusterSettings, Instant, PlacementTxn, Region, StoreId, Term};
 
-use self::{cluster::reported::Soft, serving::Serving};
+use self::serving::{Retained, Serving};
 use super::{
     api::{
         Error,
@@ -89,8 +99,8 @@ pub(crate) struct PlacementLeader {
     /// that has refused a transaction for its size would refuse the same again.
     txn_bytes: usize,
     phase: Phase,
-    /// The soft state, which a serving placement leader has taken over.
-    soft: Soft,
+    /// Empty while the placement leader serves: `Serving` has taken it over.
+    retained: Retained,
     /// Requests that wait for the rows that answer them, at most [`PLACEMENT_LEADER_WAITING_MAX`].
     early: VecDeque<(Caller, Request)>,
     /// The store that leads the placement group, if this one knows it.
@@ -139,7 +149,7 @@ impl PlacementLeader {
             txn_bytes_max,
             txn_bytes: txn_bytes_max,
             phase: Phase::Idle,
-            soft: Soft::default(),
+            retained: Retained::default(),
             early: VecDeque::new(),
             leader: None,
             number: 0,
@@ -157,11 +167,11 @@ impl PlacementLeader {
             return;
         }
         self.abandon();
-        self.soft = Soft::default();
+        self.retained = Retained::default();
         self.failure_count = 0;
         self.set_unreadable(None);
         if let Some(term) = led_here {
-            self.soft.led_since = now.monotonic;
+            self.retained.reported.led_since = now.monotonic;
             self.phase = Phase::Loading(Loading::new(term, now.monotonic));
         }
     }
@@ -169,9 +179,9 @@ impl PlacementLeader {
     /// Takes the stores that this one suspects to be down.
     pub(crate) fn on_suspected(&mut self, now: Now, suspected: &[StoreId]) {
         if let Phase::Serving(serving) = &mut self.phase
-            && serving.soft.suspected != suspected
+            && serving.cluster.reported.suspected != suspected
         {
-            serving.soft.suspected = suspected.to_vec();
+            serving.cluster.reported.suspected = suspected.to_vec();
             serving.timers.schedule_soon(now);
         }
     }
@@ -184,7 +194,7 @@ impl PlacementLeader {
                 self.effects.push(Effect::Respond(caller, Response::Failed(error)));
             }
             Phase::Serving(serving) if serving.is_bootstrapped => {
-                serving.now = now;
+                serving.cluster.now = now;
                 serving.on_request(caller, request);
             }
             // Before the first rows are written, even the store that writes them is unknown.
@@ -222,9 +232,9 @@ impl PlacementLeader {
         let loaded = Serving::load(&self.identity, self.txn_bytes, tag.term, now, rows, local_regions, known);
         self.set_unreadable(loaded.as_ref().err().map(ToString::to_string));
         match loaded {
-            Ok(serving) => {
-                let soft = std::mem::take(&mut self.soft);
-                self.phase = Phase::Serving(Box::new(Serving { soft, ..serving }));
+            Ok(mut serving) => {
+                serving.resume(std::mem::take(&mut self.retained));
+                self.phase = Phase::Serving(Box::new(serving));
                 self.begin_serving(now);
             }
             Err(error) => self.on_failure(tag.term, "its rows are malformed", &error.to_string()),
@@ -242,7 +252,7 @@ impl PlacementLeader {
             self.on_failure(tag.term, "its rows cannot be changed", &reason);
             self.abandon();
             // The directory that the placement leader reads anew lacks the descriptors that did not tile yet.
-            self.soft.want_full_reports();
+            self.retained.reported.want_full_reports();
             self.phase =
                 Phase::Loading(Loading::new(tag.term, now.monotonic + PLACEMENT_LEADER_RELOAD_AFTER));
             return;
@@ -253,7 +263,7 @@ impl PlacementLeader {
             serving.txn_bytes_max = self.txn_bytes;
         }
         let was_bootstrapped = serving.is_bootstrapped;
-        serving.now = now;
+        serving.cluster.now = now;
         serving.on_committed();
         if !was_bootstrapped {
             // The rows that answer early requests are there now.
@@ -264,7 +274,7 @@ impl PlacementLeader {
     /// Takes the proof of leadership that timestamps wait for, or its absence.
     pub(crate) fn on_confirmed(&mut self, tag: Tag, is_confirmed: bool) {
         if let Phase::Serving(serving) = &mut self.phase {
-            serving.on_confirmed(tag, is_confirmed);
+            serving.timestamps.on_confirmed(tag, is_confirmed, &mut serving.outbox);
         }
     }
 
@@ -282,9 +292,9 @@ impl PlacementLeader {
                 }
             }
             Phase::Serving(serving) => {
-                serving.now = now;
+                serving.cluster.now = now;
                 serving.end_round(tag);
-                self.effects.append(&mut serving.effects);
+                self.effects.append(&mut serving.outbox.effects);
             }
         }
         std::mem::take(&mut self.effects)
@@ -305,22 +315,16 @@ impl PlacementLeader {
         match &self.phase {
             Phase::Idle => None,
             Phase::Loading(loading) => Some(loading.term),
-            Phase::Serving(serving) => Some(serving.term),
+            Phase::Serving(serving) => Some(serving.outbox.term),
         }
     }
 
     /// Checks the invariants of a round's end; for debug builds and the simulator.
     pub(crate) fn check_invariants(&self) {
         let Phase::Serving(serving) = &self.phase else { return };
-        assert_eq!(serving.directory.check_tiling(), Ok(()), "the directory has no gap");
-        for (id, pins) in &serving.pins {
-            let region = serving.directory.find_by_id(*id);
-            assert!(
-                region.is_some_and(|it| pins.iter().all(|pin| pin.fits(&it.peers))),
-                "pins fit their region"
-            );
-        }
-        for operation in serving.operations.running() {
+        assert_eq!(serving.cluster.directory.check_tiling(), Ok(()), "the directory has no gap");
+        serving.pins.check_invariants(&serving.cluster);
+        for operation in serving.cluster.operations.running() {
             assert!(operation.id < serving.ids.next_row, "operations have ids that were given out");
         }
     }
@@ -361,7 +365,7 @@ impl PlacementLeader {
     fn abandon(&mut self) {
         let mut callers: Vec<Caller> = self.early.drain(..).map(|(caller, _)| caller).collect();
         if let Phase::Serving(mut serving) = std::mem::replace(&mut self.phase, Phase::Idle) {
-            self.effects.append(&mut serving.effects);
+            self.effects.append(&mut serving.outbox.effects);
             for name in [
                 names::PLACEMENT_OPERATIONS_RUNNING,
                 names::PLACEMENT_DISPUTED,
@@ -371,10 +375,17 @@ impl PlacementLeader {
                 metrics::gauge!(name).set(0.0);
             }
             callers.extend(serving.waiting());
-            self.soft = serving.soft;
+            self.retained = serving.into_retained();
         }
         self.effects.extend(callers.into_iter().map(not_ready));
     }
+}
+
+fn check_room(waiting_count: usize) -> Result<(), Error> {
+    if waiting_count < PLACEMENT_LEADER_WAITING_MAX {
+        return Ok(());
+    }
+    Err(Error::Busy { reason: format!("{waiting_count} requests wait at the placement leader") })
 }
 
 /// Answers a caller for whom no leader serves. `Busy` would pass for a refusal, though the call may have taken effect.

@@ -1,11 +1,11 @@
-//! Reports of stores: the placement leader's soft state, and the source of every change of the directory.
+//! Reports of stores: the placement leader's reported state, and the source of every change of the directory.
 
 use actor::Now;
 use telemetry::names;
 use types::{Epoch, Region, RegionId, StoreId, StoreRecord};
 
 use super::{
-    cluster::reported::{Soft, StoreSoft},
+    cluster::reported::{ReportedState, ReportedStore},
     serving::Serving,
 };
 use crate::core::{
@@ -32,12 +32,12 @@ enum Sequence {
 impl Serving {
     pub(super) fn on_report(&mut self, from: StoreId, report: StoreReport) -> Result<ReportAnswer, Error> {
         self.check_reporter(from, &report.record)?;
-        let was_complete = self.soft.is_live(self.now, from) && self.soft.has_all_of(from);
+        let was_complete = self.cluster.is_live(from) && self.cluster.reported.has_all_of(from);
         self.refresh_row(&report.record);
-        let sequence = take_store_soft(self.now, from, &report, &mut self.soft);
+        let sequence = take_store(self.cluster.now, from, &report, &mut self.cluster.reported);
         if !was_complete {
             // A region may wait for this store.
-            self.timers.schedule_soon(self.now);
+            self.timers.schedule_soon(self.cluster.now);
         }
         match sequence {
             Sequence::Next => {}
@@ -45,14 +45,16 @@ impl Serving {
             Sequence::Late => return Ok(self.acknowledgement(from, report.number)),
             Sequence::Gap => return Ok(ReportAnswer { number: report.number, ..self.news(true) }),
         }
-        if report.traffic.is_some_and(|traffic| self.soft.loads.take(self.now.monotonic, from, traffic)) {
-            self.timers.schedule_soon(self.now);
+        if let Some(traffic) = report.traffic
+            && self.cluster.reported.loads.take(self.cluster.now.monotonic, from, traffic)
+        {
+            self.timers.schedule_soon(self.cluster.now);
         }
-        self.soft.link_reports.set(from, report.unreachable);
-        self.take_findings(from, report.damaged_peers, &report.digests);
+        self.cluster.reported.link_reports.set(from, report.unreachable);
+        self.scrubber().take_findings(from, report.damaged_peers, &report.digests);
         metrics::counter!(names::PLACEMENT_REPORTS).increment(report.leads.len() as u64);
         if report.is_full {
-            self.soft.clear_leaders_on(self.now, from);
+            self.cluster.reported.clear_leaders_on(self.cluster.now, from);
         }
         // Do not repeat the request in reply to a report that merely answers it; repeat it on the next heartbeat.
         let is_answer = report.leads.is_empty() && !report.siblings.is_empty();
@@ -61,29 +63,32 @@ impl Serving {
         let mut is_complete = true;
         for lead in report.leads {
             is_complete &= self.take_descriptor(&lead.region);
-            self.soft.set_leader(lead);
+            self.cluster.reported.set_leader(lead);
         }
-        let used = report.used_regions.into_iter().filter(|id| self.directory.find_by_id(*id).is_some());
-        used.for_each(|id| self.soft.note_use(self.now, id));
-        report.leads_no_longer.into_iter().for_each(|id| self.soft.clear_leader(self.now, id, from));
+        let used =
+            report.used_regions.into_iter().filter(|id| self.cluster.directory.find_by_id(*id).is_some());
+        used.for_each(|id| self.cluster.reported.note_use(self.cluster.now, id));
+        for id in report.leads_no_longer {
+            self.cluster.reported.clear_leader(self.cluster.now, id, from);
+        }
         for region in report.siblings {
             is_complete &= self.take_descriptor(&region);
-            self.soft.note_sibling(self.now, region.id);
+            self.cluster.reported.note_sibling(self.cluster.now, region.id);
         }
         if !is_complete {
-            self.soft.want_full_reports();
+            self.cluster.reported.want_full_reports();
         }
         let goals = mentioned
             .into_iter()
             // The leader would refuse a goal for an epoch that is just being replaced. It receives the goal with the new
             // row's commit.
-            .filter(|(id, epoch)| self.find_region(*id).is_some_and(|region| region.epoch == *epoch))
-            .filter_map(|(region_id, _)| self.goal_for(region_id))
+            .filter(|(id, epoch)| self.cluster.find_region(*id).is_some_and(|region| region.epoch == *epoch))
+            .filter_map(|(region_id, _)| self.cluster.goal_for(region_id))
             .filter(|(store_id, _)| *store_id == from)
             .map(|(_, goal)| goal)
             .collect();
-        let is_led_there = |region: &Region| self.soft.leads(from, region.id);
-        let mut wanted = if is_answer { Vec::new() } else { self.directory.untiled(is_led_there) };
+        let is_led_there = |region: &Region| self.cluster.reported.leads(from, region.id);
+        let mut wanted = if is_answer { Vec::new() } else { self.cluster.directory.untiled(is_led_there) };
         // The answer to the next heartbeat names the rest.
         let mut bytes = 0;
         wanted.retain(|range| {
@@ -97,7 +102,7 @@ impl Serving {
     }
 
     fn acknowledgement(&self, to: StoreId, number: u64) -> ReportAnswer {
-        let is_full_wanted = self.soft.stores.get(&to).is_some_and(|store| store.is_full_wanted);
+        let is_full_wanted = self.cluster.reported.stores.get(&to).is_some_and(|store| store.is_full_wanted);
         ReportAnswer { number, ..self.news(is_full_wanted) }
     }
 
@@ -105,14 +110,11 @@ impl Serving {
     /// There is no proof against a peer that a running operation adds, because the row follows later.
     fn find_removal(&self, orphan: &OrphanPeer) -> Option<Region> {
         // A descriptor may wait for lost keys, which a recovery cannot bootstrap again while this peer claims them.
-        let pending = self.directory.find_pending(orphan.region_id);
-        let region = pending.or_else(|| self.find_region(orphan.region_id))?;
+        let pending = self.cluster.directory.find_pending(orphan.region_id);
+        let region = pending.or_else(|| self.cluster.find_region(orphan.region_id))?;
 
-        let mut wanted = self
-            .operations
-            .find_by_region(region.id)
-            .into_iter()
-            .flat_map(|operation| operation.goal.peers());
+        let operation = self.cluster.operations.find_by_region(region.id);
+        let mut wanted = operation.into_iter().flat_map(|operation| operation.goal.peers());
         if orphan.epoch == Epoch::default() && wanted.any(|peer| peer.id == orphan.peer_id) {
             return None;
         }
@@ -124,8 +126,8 @@ impl Serving {
     /// a split.
     fn is_absorbed(&self, orphan: &OrphanPeer) -> bool {
         orphan.epoch != Epoch::default()
-            && self.find_region(orphan.region_id).is_none()
-            && self.directory.find(&orphan.start_key).has_absorbed(
+            && self.cluster.find_region(orphan.region_id).is_none()
+            && self.cluster.directory.find(&orphan.start_key).has_absorbed(
                 orphan.region_id,
                 &orphan.start_key,
                 orphan.epoch,
@@ -137,8 +139,8 @@ impl Serving {
     pub(super) fn announce(&mut self) {
         let news = self.news(true);
         for StoreRecord { id, .. } in &news.stores {
-            if self.soft.stores.get(id).is_none_or(|store| store.is_full_wanted) {
-                self.push(*id, news.clone());
+            if self.cluster.reported.stores.get(id).is_none_or(|store| store.is_full_wanted) {
+                self.outbox.push(*id, news.clone());
             }
         }
     }
@@ -146,16 +148,16 @@ impl Serving {
     /// Sends every store the address book.
     pub(super) fn push_address_book(&mut self) {
         let news = self.news(false);
-        news.stores.iter().for_each(|record| self.push(record.id, news.clone()));
+        news.stores.iter().for_each(|record| self.outbox.push(record.id, news.clone()));
     }
 
     /// Returns the message that every store receives unasked.
     fn news(&self, is_full_wanted: bool) -> ReportAnswer {
         ReportAnswer {
-            placement_term: self.term,
+            placement_term: self.outbox.term,
             is_full_wanted,
-            stores: self.registry.members().cloned().collect(),
-            settings: Some(self.settings.clone()),
+            stores: self.cluster.registry.members().cloned().collect(),
+            settings: Some(self.cluster.settings.clone()),
             ..ReportAnswer::default()
         }
     }
@@ -164,12 +166,14 @@ impl Serving {
         if record.id != from {
             return Err(Error::Invalid(format!("store {from} reports as store {}", record.id)));
         }
-        let row = self.registry.member(from)?;
-        let Some(heard) = self.soft.stores.get(&from).map(|store| store.run) else { return Ok(()) };
+        let row = self.cluster.registry.member(from)?;
+        let Some(heard) = self.cluster.reported.stores.get(&from).map(|store| store.run) else {
+            return Ok(());
+        };
         // A later start replaces the process before it. Any other process counts only once that one is silent: then it has
         // ended, or its higher incarnation was never true.
         let is_same = heard == (record.incarnation, record.started);
-        if is_same || record.incarnation > heard.0 || !self.soft.is_live(self.now, from) {
+        if is_same || record.incarnation > heard.0 || !self.cluster.is_live(from) {
             return Ok(());
         }
         // The report is late, or comes from a second process with a copy of the data directory. That process finds out by
@@ -179,8 +183,8 @@ impl Serving {
 
     /// Enqueues a change of the store's row, if the report differs from it.
     fn refresh_row(&mut self, record: &StoreRecord) {
-        let Some(row) = self.registry.find(record.id) else { return };
-        self.soft.addresses.insert(record.id, record.address.clone());
+        let Some(row) = self.cluster.registry.find(record.id) else { return };
+        self.cluster.reported.addresses.insert(record.id, record.address.clone());
         let is_same =
             |write: &_| matches!(write, LeaderCall::RegisterStore(request) if request.record.id == record.id);
         if row.refreshed(record) != *row
@@ -194,36 +198,36 @@ impl Serving {
     /// Takes a descriptor. Returns false if there was no room for it, so that every store has to report again.
     fn take_descriptor(&mut self, region: &Region) -> bool {
         if region.id == RegionId::PLACEMENT {
-            let known = self.soft.placement_group.as_ref();
+            let known = self.cluster.reported.placement_group.as_ref();
             if known.is_none_or(|known| region.epoch.covers(known.epoch) && region != known) {
-                self.soft.placement_group = Some(region.clone());
-                self.timers.schedule_soon(self.now);
+                self.cluster.reported.placement_group = Some(region.clone());
+                self.timers.schedule_soon(self.cluster.now);
             }
             return true;
         }
-        let offer = self.directory.offer(region.clone());
+        let offer = self.cluster.directory.offer(region.clone());
         self.is_directory_changed |= offer == Offer::Waiting;
         offer != Offer::Overflow
     }
 }
 
 /// Takes the store's part of a report, and returns the report's place.
-fn take_store_soft(now: Now, from: StoreId, report: &StoreReport, soft: &mut Soft) -> Sequence {
+fn take_store(now: Now, from: StoreId, report: &StoreReport, reported: &mut ReportedState) -> Sequence {
     let run = (report.record.incarnation, report.record.started);
-    let known = soft.stores.get(&from).copied().filter(|known| known.run == run);
+    let known = reported.stores.get(&from).copied().filter(|known| known.run == run);
     let sequence = match known {
         Some(known) if report.number <= known.report_number => Sequence::Late,
         Some(known) if report.follows <= known.report_number => Sequence::Next,
         Some(_) | None if report.is_full => Sequence::Next,
         Some(_) | None => Sequence::Gap,
     };
-    let mut store = StoreSoft { heard_at: now, load: report.load, run, ..known.unwrap_or_default() };
+    let mut store = ReportedStore { heard_at: now, load: report.load, run, ..known.unwrap_or_default() };
     if sequence == Sequence::Next {
         store.report_number = report.number;
         // Only a full report, which may come in parts, leaves the store incomplete.
         store.is_complete = !report.has_more || (store.is_complete && !report.is_full);
         store.is_full_wanted &= !report.is_full;
     }
-    soft.stores.insert(from, store);
+    reported.stores.insert(from, store);
     sequence
 }

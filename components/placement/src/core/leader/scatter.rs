@@ -1,11 +1,15 @@
 //! Requests to scatter regions, and the groups within which they are spread.
+//!
+//! A client may scatter a table one region at a time, and the scheduler keeps no state. So the placement leader remembers
+//! which regions were recently named with each group, and tells the scheduler where those are. A request waits for the
+//! scheduler's next look, and is answered only when the operations of that look are committed.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use actor::Now;
 use types::{Goal, Instant, RegionId, StoreId};
 
-use super::{serving::Serving, transact::Transaction, writes::check_room};
+use super::{check_room, cluster::Cluster, transaction::Transaction};
 use crate::core::{
     api::{
         Error, ScatterRequest,
@@ -22,7 +26,7 @@ use crate::core::{
 /// Requests that wait for the scheduler's next look, and the groups that they name.
 #[derive(Debug, Default)]
 pub(super) struct Scatters {
-    pub(super) waiting: VecDeque<(Caller, ScatterRequest)>,
+    waiting: VecDeque<(Caller, ScatterRequest)>,
     groups: BTreeMap<String, Group>,
 }
 
@@ -70,24 +74,26 @@ impl Scatters {
         }
         group.region_ids.extend(&request.region_ids);
     }
-}
 
-impl Serving {
+    pub(super) fn callers(&self) -> impl Iterator<Item = Caller> {
+        self.waiting.iter().map(|(caller, _)| *caller)
+    }
+
     /// Returns the regions to scatter with the next look, by group.
-    pub(super) fn scatters(&self) -> Vec<Scatter> {
+    pub(super) fn by_group(&self, cluster: &Cluster) -> Vec<Scatter> {
         let mut asked: BTreeMap<&str, BTreeSet<RegionId>> = BTreeMap::new();
-        for (_, request) in &self.scatters.waiting {
+        for (_, request) in &self.waiting {
             asked.entry(&request.group).or_default().extend(&request.region_ids);
         }
         let groups = asked.into_iter().map(|(name, region_ids)| {
             // Regions with an operation count in the place to which it brings them.
-            let is_free = |id: &RegionId| self.operations.find_by_region(*id).is_none();
+            let is_free = |id: &RegionId| cluster.operations.find_by_region(*id).is_none();
             let (region_ids, busy): (BTreeSet<_>, BTreeSet<_>) = region_ids.into_iter().partition(is_free);
-            let members = self.scatters.groups.get(name).into_iter().flat_map(|group| &group.region_ids);
+            let members = self.groups.get(name).into_iter().flat_map(|group| &group.region_ids);
             let others: BTreeSet<_> = members.filter(|id| !region_ids.contains(id)).chain(&busy).collect();
             let mut tallies: BTreeMap<StoreId, Tally> = BTreeMap::new();
-            for region in others.into_iter().filter_map(|id| self.directory.find_by_id(*id)) {
-                let (peers, leader) = self.final_seats(region);
+            for region in others.into_iter().filter_map(|id| cluster.directory.find_by_id(*id)) {
+                let (peers, leader) = cluster.final_seats(region);
                 peers.iter().for_each(|peer| tallies.entry(peer.store_id).or_default().peer_count += 1);
                 leader.into_iter().for_each(|id| tallies.entry(id).or_default().leader_count += 1);
             }
@@ -98,18 +104,18 @@ impl Serving {
 
     /// Answers the requests after a look, as soon as its operations are committed: which regions are where they should be, or on
     /// their way.
-    pub(super) fn answer_scatters(&mut self, plan: &Plan, txn: &mut Transaction) {
-        for (caller, request) in std::mem::take(&mut self.scatters.waiting) {
+    pub(super) fn answer(&mut self, cluster: &Cluster, plan: &Plan, txn: &mut Transaction) {
+        for (caller, request) in std::mem::take(&mut self.waiting) {
             let is_begun = |id: &RegionId| {
                 let new = txn.begun().find(|operation| operation.region_id == *id);
-                let operation = self.operations.find_by_region(*id).or(new);
+                let operation = cluster.operations.find_by_region(*id).or(new);
                 match operation.map(|operation| &operation.goal) {
                     Some(goal) => matches!(goal, Goal::PeersAndLeader(..)),
                     None => plan.scattered.get(id) == Some(&ScatterOutcome::Settled),
                 }
             };
             let (known, missing): (Vec<_>, Vec<_>) =
-                request.region_ids.into_iter().partition(|id| self.directory.find_by_id(*id).is_some());
+                request.region_ids.into_iter().partition(|id| cluster.directory.find_by_id(*id).is_some());
             let begun = known.into_iter().filter(is_begun).collect();
             let answer = LeaderAnswer::ScatterRegions(Scattered { begun, missing });
             txn.answers.push((caller, Response::Answer(answer)));

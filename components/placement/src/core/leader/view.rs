@@ -1,82 +1,50 @@
-//! The cluster as the scheduler sees it, from the placement leader's rows and soft state.
+//! The cluster as the scheduler sees it, from the placement leader's rows and reported state.
 
 use std::collections::BTreeMap;
 
-use types::{Goal, PeerIdentity, PeerRole, Region, RegionId, StoreId, StoreLoad, StoreRecord};
+use types::{PeerIdentity, PeerRole, Region, RegionId, StoreId};
 
 use super::serving::Serving;
 use crate::core::{
     api::operation::Operation,
-    limits::{STORE_FULL_BELOW_PERCENT, operations_running_max},
-    scheduler::{ClusterView, Disk, Location, StoreSummary},
-    state::registry::is_displaced,
+    limits::operations_running_max,
+    scheduler::{ClusterView, StoreSummary},
 };
 
 impl Serving {
-    pub(super) fn is_full(&self, id: StoreId) -> bool {
-        let load @ StoreLoad { capacity_bytes, .. } = self.soft.load(id);
-        u128::from(load.room_bytes()) * 100
-            < u128::from(capacity_bytes) * u128::from(STORE_FULL_BELOW_PERCENT)
-    }
-
-    /// Returns the peers and the leader that a region has after its operation. Without an operation it stays as it is.
-    pub(super) fn final_seats<'a>(&'a self, region: &'a Region) -> (&'a [PeerIdentity], Option<StoreId>) {
-        let goal = self
-            .operations
-            .find_by_region(region.id)
-            .filter(|it| it.region_id == region.id)
-            .map(|it| &it.goal);
-        let peers = goal.map(Goal::peers).filter(|peers| !peers.is_empty());
-        let leader = goal.and_then(Goal::leader).or_else(|| self.soft.leader_store(region));
-        (peers.unwrap_or(&region.peers), leader)
-    }
-
-    /// Returns the stores and their rules, without any region or operation.
-    pub(super) fn view_of_stores(&self) -> ClusterView<'_> {
-        let locations: Vec<_> = self.registry.records().map(StoreRecord::location).collect();
-        let stores = self.registry.records().map(|it| (it.id, self.summary_of(it, &locations))).collect();
-        ClusterView {
-            stores,
-            link_reports: self.soft.link_reports.clone(),
-            voter_count: self.voter_count(),
-            is_trimming: self.settings.is_trimming,
-            ..ClusterView::default()
-        }
-    }
-
     pub(super) fn view(&self) -> ClusterView<'_> {
+        let cluster = &self.cluster;
         let is_transfer = |Operation { region_id, goal, .. }: &&Operation| {
-            let region = self.find_region(*region_id);
+            let region = cluster.find_region(*region_id);
             goal.leader().is_some() && region.is_some_and(|region| goal.has_peers_of(region))
         };
-        let group_operation = self.operations.find_by_region(RegionId::PLACEMENT);
+        let placement_group = cluster.reported.placement_group.as_ref();
+        let group_operation = cluster.operations.find_by_region(RegionId::PLACEMENT);
         let mut view = ClusterView {
-            placement_group: self.soft.placement_group.as_ref(),
-            placement_group_changing: group_operation.map(|operation| operation.age(self.now.wall)),
-            regions: Vec::with_capacity(self.directory.regions().len()),
-            busy: self.soft.loads.busy(self.now.monotonic),
-            damaged: self.soft.scrubs.removable_peers(),
-            disputed: self.verified.iter().filter(|(_, row)| row.is_disputed).map(|(id, _)| *id).collect(),
-            displaced: self.displaced_regions(),
-            compared: self.soft.scrubs.compared_regions(),
-            group_troubled_peers: self
-                .soft
-                .placement_group
-                .as_ref()
-                .map(|it| self.soft.troubled_peers(it))
+            placement_group,
+            placement_group_changing: group_operation.map(|operation| operation.age(cluster.now.wall)),
+            regions: Vec::with_capacity(cluster.directory.regions().len()),
+            busy: cluster.reported.loads.busy(cluster.now.monotonic),
+            damaged: self.scrubs.removable_peers(cluster),
+            disputed: cluster.disputed_regions().collect(),
+            displaced: self.pins.displaced_regions(cluster),
+            compared: self.scrubs.compared_regions(),
+            group_troubled_peers: placement_group
+                .map(|it| cluster.reported.troubled_peers(it))
                 .unwrap_or_default(),
-            merged_size_max: self.merged_size_max(),
-            balancing: self.settings.balancing(),
-            budget: operations_running_max(self.registry.members().count())
-                .saturating_sub(self.operations.running().len()),
-            transfers_running: self.operations.running().filter(is_transfer).count(),
+            merged_size_max: cluster.merged_size_max(),
+            balancing: cluster.settings.balancing(),
+            budget: operations_running_max(cluster.registry.members().count())
+                .saturating_sub(cluster.operations.running().len()),
+            transfers_running: cluster.operations.running().filter(is_transfer).count(),
             seed: self.seed,
-            ..self.view_of_stores()
+            ..cluster.view_of_stores()
         };
-        self.all_regions().for_each(|region| self.add_region(region, &mut view));
-        self.soft.moves.count(&mut view.stores);
+        cluster.all_regions().for_each(|region| self.add_region(region, &mut view));
+        cluster.reported.moves.count(&mut view.stores);
         for (id, busy) in &view.busy {
-            let Some((peers, leader)) = self.directory.find_by_id(*id).map(|it| self.final_seats(it)) else {
+            let Some((peers, leader)) = cluster.directory.find_by_id(*id).map(|it| cluster.final_seats(it))
+            else {
                 continue;
             };
             for peer in peers {
@@ -86,37 +54,23 @@ impl Serving {
         view
     }
 
-    fn summary_of(&self, record: &StoreRecord, locations: &[[&str; 3]]) -> StoreSummary {
-        let load = self.soft.load(record.id);
-        StoreSummary {
-            location: Location::of(record, locations, &self.settings),
-            is_live: self.soft.is_live(self.now, record.id),
-            is_suspected: self.soft.is_suspected(record.id),
-            is_full: self.is_full(record.id),
-            is_unfit: load.is_unfit,
-            state: record.state,
-            is_lost: self.is_lost(record),
-            is_provisional: self.registry.is_provisional(record.id),
-            is_displaced: is_displaced(record),
-            disk: Disk::new(load.capacity_bytes.saturating_sub(load.reserve_bytes), load.room_bytes()),
-            load: self.soft.loads.other_rate(record.id),
-            is_overloaded: self.soft.loads.is_overloaded(self.now.monotonic, record.id),
-            ..StoreSummary::default()
-        }
-    }
-
     /// Counts a region for its stores in the state after its operation. The scheduler may change one that has none.
     fn add_region<'a>(&'a self, region: &'a Region, view: &mut ClusterView<'a>) {
+        let cluster = &self.cluster;
         if region.peers.iter().any(|peer| peer.role == PeerRole::Learner) {
-            view.wanted_learners.extend(self.wanted_learners(region).map(|peer| peer.id));
+            view.wanted_learners.extend(cluster.wanted_learners(region).map(|peer| peer.id));
         }
-        let summary =
-            self.soft.summary_of(self.now, region, self.settings.merge_after, self.pins_of(region.id));
+        let summary = cluster.reported.summary_of(
+            cluster.now,
+            region,
+            cluster.settings.merge_after,
+            self.pins.of(region.id),
+        );
         let (mut peers, mut leader) = (region.peers.as_slice(), summary.leader);
         let is_group = region.id == RegionId::PLACEMENT;
         let size_bytes = summary.size_bytes.filter(|_| !is_group).unwrap_or(0);
-        if self.operations.find_by_region(region.id).is_some() {
-            (peers, leader) = self.final_seats(region);
+        if cluster.operations.find_by_region(region.id).is_some() {
+            (peers, leader) = cluster.final_seats(region);
             count_moves(region, peers, size_bytes, &mut view.stores);
         } else if !is_group {
             view.regions.push(summary);

@@ -2,14 +2,15 @@
 
 use types::{Drain, StoreId, StoreRecord, StoreState};
 
-use super::{cluster::settings, serving::Serving, transact::Transaction};
+use super::{
+    check_room, cluster::settings, pins::checks::pins_for, serving::Serving, transaction::Transaction,
+};
 use crate::core::{
     api::{
-        Error, Result,
+        Result,
         protocol::Caller,
         request::{LeaderAnswer, LeaderCall, Registered, Rehearse, SetStoreState},
     },
-    limits::PLACEMENT_LEADER_WAITING_MAX,
     state::rows::Row,
 };
 
@@ -31,8 +32,8 @@ impl Serving {
         let answer = match write {
             LeaderCall::AllocateIds(call) => LeaderAnswer::AllocateIds(txn.lease(call.count)),
             LeaderCall::ChangeRegion(request) => return self.draft_change(request, txn),
-            LeaderCall::PinRegions(call) => return self.draft_pins(call, txn),
-            LeaderCall::CancelOperation(call) => return self.draft_cancel(call.operation_id, txn),
+            LeaderCall::PinRegions(call) => return self.pins.draft_request(&self.cluster, call, txn),
+            LeaderCall::CancelOperation(call) => return self.cluster.draft_cancel(call.operation_id, txn),
             LeaderCall::RegisterStore(_)
             | LeaderCall::RetireLostStore(_)
             | LeaderCall::SetStoreState(_)
@@ -48,26 +49,32 @@ impl Serving {
                 LeaderAnswer::RegisterStore(self.draft_registration(&call.record, txn)?)
             }
             LeaderCall::RetireLostStore(call) => {
-                LeaderAnswer::RetireLostStore(self.retire_lost(call.store_id, txn)?)
+                LeaderAnswer::RetireLostStore(self.cluster.retire_lost(call.store_id, txn)?)
             }
             LeaderCall::SetStoreState(SetStoreState { store_id, state, author }) => {
-                let mut change = self.change_state(*store_id, *state)?;
+                let mut change = self.cluster.change_state(*store_id, *state)?;
                 change.records.iter_mut().for_each(|record| self.note_drain(record, author, txn));
                 txn.add_stores(change);
                 LeaderAnswer::SetStoreState(())
             }
             LeaderCall::ChangeSettings(call) => {
-                txn.add(Row::Settings(settings::changed(&self.settings, call.clone(), self.now.wall)?));
+                txn.add(Row::Settings(settings::changed(
+                    &self.cluster.settings,
+                    call.clone(),
+                    self.cluster.now.wall,
+                )?));
                 LeaderAnswer::ChangeSettings(())
             }
             LeaderCall::GetRestores(_) => {
-                txn.add(Row::Settings(self.settings.clone()));
-                LeaderAnswer::GetRestores(Box::new(self.settings.restores()))
+                txn.add(Row::Settings(self.cluster.settings.clone()));
+                LeaderAnswer::GetRestores(Box::new(self.cluster.settings.restores()))
             }
-            LeaderCall::MoveSafePoints(call) => {
-                LeaderAnswer::MoveSafePoints(self.draft_safe_points(call, txn)?)
+            LeaderCall::MoveSafePoints(call) => LeaderAnswer::MoveSafePoints(
+                self.cluster.draft_safe_points(call, &self.timestamps.tso, txn)?,
+            ),
+            LeaderCall::FinalizeUpgrade(call) => {
+                LeaderAnswer::FinalizeUpgrade(self.cluster.draft_target(call, txn)?)
             }
-            LeaderCall::FinalizeUpgrade(call) => LeaderAnswer::FinalizeUpgrade(self.draft_target(call, txn)?),
             LeaderCall::AllocateTimestamps(_)
             | LeaderCall::LookUp(_)
             | LeaderCall::ScanPage(_)
@@ -86,22 +93,22 @@ impl Serving {
     pub(super) fn rehearse(&self, call: Rehearse) -> Result<()> {
         match call {
             Rehearse::ChangeRegion(request) => self.check_change(&request, 0).map(drop),
-            Rehearse::PinRegions(call) => self.pins_for(&call).map(drop),
-            Rehearse::SetStoreState(call) => self.change_state(call.store_id, call.state).map(drop),
+            Rehearse::PinRegions(call) => pins_for(&self.cluster, &call).map(drop),
+            Rehearse::SetStoreState(call) => self.cluster.change_state(call.store_id, call.state).map(drop),
             Rehearse::ChangeSettings(call) => {
-                self.check_settings(&call)?;
-                settings::changed(&self.settings, call, self.now.wall).map(drop)
+                self.cluster.check_settings(&call)?;
+                settings::changed(&self.cluster.settings, call, self.cluster.now.wall).map(drop)
             }
         }
     }
 
     /// Notes the beginning or the end of a drain in the record of a store whose state changes.
     fn note_drain(&self, record: &mut StoreRecord, author: &str, txn: &mut Transaction) {
-        let regions = self.all_regions();
+        let regions = self.cluster.all_regions();
         let peer_count = regions.filter(|region| region.find_peer_on(record.id).is_some()).count() as u64;
         match record.state {
             StoreState::Draining => {
-                let (operation_id, author, began) = (txn.lease(1), author.to_owned(), self.now.wall);
+                let (operation_id, author, began) = (txn.lease(1), author.to_owned(), self.cluster.now.wall);
                 record.drain =
                     Some(Box::new(Drain { operation_id, author, began, peer_count, kept_count: 0 }));
             }
@@ -113,27 +120,20 @@ impl Serving {
     fn draft_registration(&self, record: &StoreRecord, txn: &mut Transaction) -> Result<Registered> {
         // The row of a member has to show its binary, also after a rollback.
         if record.id == StoreId(0) {
-            self.check_binary(record)?;
+            self.cluster.check_binary(record)?;
         }
         // No other registration is in this transaction, so no other store gets this id.
-        let new_id = self.registry.next_id();
-        let keeps_address = |id| self.keeps_address(id, record.id);
-        let (store_id, change) = self.registry.register(record, new_id, keeps_address)?;
-        self.check_unheard(store_id)?;
-        let mut registry = self.registry.clone();
+        let new_id = self.cluster.registry.next_id();
+        let keeps_address = |id| self.cluster.keeps_address(id, record.id);
+        let (store_id, change) = self.cluster.registry.register(record, new_id, keeps_address)?;
+        self.cluster.check_unheard(store_id)?;
+        let mut registry = self.cluster.registry.clone();
         registry.commit(change.clone());
         txn.add_stores(change);
         Ok(Registered {
             store_id,
-            settings: self.settings.clone(),
+            settings: self.cluster.settings.clone(),
             stores: registry.members().cloned().collect(),
         })
     }
-}
-
-pub(super) fn check_room(waiting_count: usize) -> Result<()> {
-    if waiting_count < PLACEMENT_LEADER_WAITING_MAX {
-        return Ok(());
-    }
-    Err(Error::Busy { reason: format!("{waiting_count} requests wait at the placement leader") })
 }

@@ -8,7 +8,7 @@
 
 use std::{cmp::Reverse, collections::BTreeMap, iter::successors};
 
-use types::{Goal, RegionId, StoreId, StoreState};
+use types::{Goal, RegionId, StoreId};
 
 use super::{Busy, Change, ClusterView, Goals, RegionSummary, tie_break};
 use crate::core::limits::transfers_running_max;
@@ -38,15 +38,15 @@ pub(super) fn balance(view: &mut ClusterView<'_>, goals: &mut Goals) {
 fn why(view: &ClusterView<'_>, path: &[Transfer]) -> String {
     let (from, to) = (path[0].from, path[path.len() - 1].to);
     let (source, target) = (view.store(from), view.store(to));
-    match source.state {
-        StoreState::Up if source.is_unfit => format!("store {from} reports that it is unfit to lead"),
-        StoreState::Up => {
-            format!(
-                "store {from} leads {} regions, and store {to} leads {}",
-                source.leader_count, target.leader_count
-            )
-        }
-        StoreState::Draining | StoreState::Removed => format!("store {from} is being drained"),
+    if source.is_leaving() {
+        format!("store {from} is being drained")
+    } else if source.is_unfit {
+        format!("store {from} reports that it is unfit to lead")
+    } else {
+        format!(
+            "store {from} leads {} regions, and store {to} leads {}",
+            source.leader_count, target.leader_count
+        )
     }
 }
 
@@ -124,7 +124,7 @@ impl Led {
 impl ClusterView<'_> {
     /// Returns the number of transfers that may begin.
     pub(super) fn transfer_room(&self) -> usize {
-        transfers_running_max(self.stores.values().filter(|store| store.is_live).count())
+        transfers_running_max(self.stores.values().filter(|store| store.is_live()).count())
             .saturating_sub(self.transfers_running)
     }
 

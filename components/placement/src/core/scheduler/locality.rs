@@ -99,7 +99,7 @@ fn find_move(
     pinned: Option<StoreId>,
     voters: &[StoreId],
 ) -> Option<(StoreId, StoreId)> {
-    if !voters.iter().all(|id| view.store(*id).is_live) {
+    if !voters.iter().all(|id| view.store(*id).is_live()) {
         return None;
     }
     let rank = |from: StoreId, to: StoreId| {
@@ -110,7 +110,7 @@ fn find_move(
         (colocation, pinned == Some(from), is_busy, load, tie_break(view.seed, region.id, to), from, to)
     };
     let targets =
-        view.stores.iter().filter(|(id, it)| it.takes_part() && !it.is_full && !voters.contains(id));
+        view.stores.iter().filter(|(id, it)| it.takes_part() && it.has_room() && !voters.contains(id));
     let ranked = targets.flat_map(|(to, _)| voters.iter().map(|from| rank(*from, *to)));
     let (colocation, _, is_busy, .., from, to) = ranked.min()?;
     (colocation < view.colocation(voters) && !is_busy).then_some((from, to))

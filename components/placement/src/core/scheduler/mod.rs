@@ -27,7 +27,7 @@ use std::{
 use bytes::Bytes;
 use types::{
     Balance, Balancing, Copies, CopyFacts, Goal, PeerId, PeerIdentity, PeerRole, Pin, Region, RegionId,
-    RegionSize, StoreId, StoreState,
+    RegionSize, StoreId,
 };
 
 use self::movable::Movable;
@@ -105,18 +105,12 @@ pub(crate) struct RegionSummary<'a> {
 /// A store as a scheduler sees it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct StoreSummary {
-    /// True if the store has reported lately.
-    pub is_live: bool,
+    pub eligibility: Eligibility,
     /// True if the store's heartbeats do not arrive. It gets no leadership.
     pub is_suspected: bool,
-    /// True if the store has no room for a peer.
-    pub is_full: bool,
     /// True if the store should lead nothing now.
     pub is_unfit: bool,
-    pub state: StoreState,
     pub location: Location,
-    /// True if the store has been silent long enough to count as lost. Its peers are replaced until it returns.
-    pub is_lost: bool,
     /// True if the store has the address of a silent store, and may vanish when that store's disk returns.
     pub is_provisional: bool,
     /// True if another store has taken the address. The two are one machine, and count once.
@@ -136,6 +130,24 @@ pub(crate) struct StoreSummary {
     pub load: u64,
     /// True if the looks of the last seconds have found it overloaded.
     pub is_overloaded: bool,
+}
+
+/// The eligibility of a store for replicas. Fitness to lead is independent of it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Eligibility {
+    /// The store reports, and accepts replicas.
+    #[default]
+    Open,
+    /// It reports and keeps its replicas, but has no space for more.
+    Full,
+    /// It has stopped reporting. It keeps its replicas, because it may return.
+    Silent,
+    /// It has been silent for too long. Its replicas are replaced until it returns.
+    Lost,
+    /// An operator empties it. Each replica stays until it has a replacement.
+    Draining { is_live: bool },
+    /// Its id is retired.
+    Removed { is_live: bool },
 }
 
 /// A region that should change now.
@@ -220,8 +232,10 @@ fn balance_peers(view: &mut ClusterView<'_>, goals: &mut Goals) {
 impl ClusterView<'_> {
     /// Returns a store. One that has no row counts as silent and removed.
     fn store(&self, id: StoreId) -> &StoreSummary {
-        static UNKNOWN: LazyLock<StoreSummary> =
-            LazyLock::new(|| StoreSummary { state: StoreState::Removed, ..StoreSummary::default() });
+        static UNKNOWN: LazyLock<StoreSummary> = LazyLock::new(|| StoreSummary {
+            eligibility: Eligibility::Removed { is_live: false },
+            ..StoreSummary::default()
+        });
         self.stores.get(&id).unwrap_or_else(|| &UNKNOWN)
     }
 
@@ -334,14 +348,27 @@ impl RegionSummary<'_> {
 }
 
 impl StoreSummary {
+    /// Returns whether the store has reported lately.
+    fn is_live(&self) -> bool {
+        match self.eligibility {
+            Eligibility::Open | Eligibility::Full => true,
+            Eligibility::Silent | Eligibility::Lost => false,
+            Eligibility::Draining { is_live } | Eligibility::Removed { is_live } => is_live,
+        }
+    }
+
+    fn is_leaving(&self) -> bool {
+        matches!(self.eligibility, Eligibility::Draining { .. } | Eligibility::Removed { .. })
+    }
+
     /// Returns whether the store is live, and neither draining nor removed.
     fn is_up(&self) -> bool {
-        self.is_live && self.state == StoreState::Up
+        matches!(self.eligibility, Eligibility::Open | Eligibility::Full)
     }
 
     /// Returns whether the store keeps its peers.
     fn keeps(&self) -> bool {
-        self.state == StoreState::Up && !self.is_lost
+        self.is_up() || self.eligibility == Eligibility::Silent
     }
 
     /// Returns whether the store takes part in balancing. A provisional store does not: it may vanish, with all peers that were
@@ -352,7 +379,7 @@ impl StoreSummary {
 
     /// Returns whether the store may receive peers, now or when fewer are on their way to it.
     fn has_room(&self) -> bool {
-        self.is_up() && !self.is_full
+        self.eligibility == Eligibility::Open
     }
 
     /// Returns whether the store may receive a peer now.
@@ -362,7 +389,7 @@ impl StoreSummary {
 
     /// Returns whether balancing may bring the store peers, now or when fewer are on their way to it.
     fn is_target(&self) -> bool {
-        self.takes_part() && !self.is_full && !self.disk.is_tight()
+        self.takes_part() && self.has_room() && !self.disk.is_tight()
     }
 
     /// Returns whether the store is still a target with a peer of this region.
@@ -377,11 +404,11 @@ impl StoreSummary {
 
     /// Returns whether the store can take part in a transfer of leadership.
     fn is_heard(&self) -> bool {
-        self.is_live && !self.is_suspected
+        self.is_live() && !self.is_suspected
     }
 
     fn may_lead(&self) -> bool {
-        self.state == StoreState::Up && !self.is_unfit
+        !self.is_leaving() && !self.is_unfit
     }
 }
 

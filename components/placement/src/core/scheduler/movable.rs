@@ -53,11 +53,12 @@ pub(super) struct Potential {
 impl<'a> Movable<'a> {
     pub(super) fn new(view: &mut ClusterView<'a>) -> Movable<'a> {
         let regions = std::mem::take(&mut view.regions);
-        let are_live = view.stores.values().all(|store| store.is_live);
+        let are_live = view.stores.values().all(|store| store.is_live());
         let mut by_store: BTreeMap<StoreId, Vec<usize>> = BTreeMap::new();
         for (at, summary) in regions.iter().enumerate() {
             let peers = &summary.region.peers;
-            if peers.len() >= view.voter_count && summary.is_plain(|id| are_live || view.store(id).is_live) {
+            if peers.len() >= view.voter_count && summary.is_plain(|id| are_live || view.store(id).is_live())
+            {
                 let free = peers.iter().filter(|peer| summary.may_leave(peer.store_id));
                 free.for_each(|peer| by_store.entry(peer.store_id).or_default().push(at));
             }

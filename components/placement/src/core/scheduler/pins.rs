@@ -3,7 +3,7 @@
 //! Repair and locality overrule pins, but spare a pinned leader's copy if another one serves as well.
 //! A pinned region counts for its stores, so balancing makes up for it with the others.
 
-use types::{Goal, PeerRole, Pin, PinKind, Region, StoreId, StoreState};
+use types::{Goal, PeerRole, Pin, PinKind, Region, StoreId};
 
 use super::{Change, ClusterView, Goals, Plan, RegionSummary, locality, repair};
 
@@ -61,7 +61,7 @@ impl<'a> ClusterView<'a> {
     /// Returns the reason why a store cannot lead the regions that are pinned to it.
     pub(crate) fn obstacle_to_leader(&self, id: StoreId) -> Option<String> {
         let store = self.store(id);
-        let reason = if store.state != StoreState::Up {
+        let reason = if store.is_leaving() {
             "is being drained"
         } else if !store.is_heard() {
             "is unresponsive"

@@ -14,9 +14,9 @@
 
 use std::{cmp::Reverse, collections::BTreeMap, fmt, time::Duration};
 
-use types::{Goal, Objection, PeerId, PeerIdentity, PeerRole, Region, RegionId, StoreId, StoreState};
+use types::{Goal, Objection, PeerId, PeerIdentity, PeerRole, Region, RegionId, StoreId};
 
-use super::{Change, ClusterView, Plan, damage, tie_break};
+use super::{Change, ClusterView, Eligibility, Plan, damage, tie_break};
 
 const PLACEMENT_VOTERS_MIN: usize = 3;
 const PLACEMENT_VOTERS_MAX: usize = 5;
@@ -153,7 +153,7 @@ fn goal_for(
     }
     let peers = Goal::on_stores(region, &goal, &view.staying_learners(region, &goal));
     view.copies(region, troubled).check_change(peers.peers())?;
-    if let Some(id) = goal.iter().find(|id| !view.store(**id).is_live) {
+    if let Some(id) = goal.iter().find(|id| !view.store(**id).is_live()) {
         return Err(Obstacle::Silent(*id));
     }
     view.link_reports.links().check_change(&view.copies(region, troubled), peers.peers())?;
@@ -163,12 +163,12 @@ fn goal_for(
             store.arriving_count += 1;
         }
     }
-    let why = match leaving.iter().find(|id| !goal.contains(id)).map(|id| (id, view.store(*id).state)) {
-        Some((id, StoreState::Up)) => {
+    let why = match leaving.iter().find(|id| !goal.contains(id)).map(|id| (id, view.store(*id).eligibility)) {
+        Some((id, Eligibility::Open | Eligibility::Full | Eligibility::Silent | Eligibility::Lost)) => {
             format!("store {id} has been unresponsive for longer than replace_after, or is replaced")
         }
-        Some((id, StoreState::Draining)) => format!("store {id} is being drained"),
-        Some((id, StoreState::Removed)) => format!("store {id} was removed"),
+        Some((id, Eligibility::Draining { .. })) => format!("store {id} is being drained"),
+        Some((id, Eligibility::Removed { .. })) => format!("store {id} was removed"),
         None if goal.len() == voters.len() => "a change that ended early has left a learner".to_owned(),
         None if voters.len() == 1 => format!("it has one replica, and should have {wanted}"),
         None => format!("it has {} replicas, and should have {wanted}", voters.len()),
@@ -254,7 +254,7 @@ impl ClusterView<'_> {
     pub(super) fn staying_learners(&self, region: &Region, voters: &[StoreId]) -> Vec<StoreId> {
         let stays = |peer: &&PeerIdentity| {
             let is_wanted = self.wanted_learners.contains(&peer.id);
-            is_wanted && self.store(peer.store_id).is_live && !voters.contains(&peer.store_id)
+            is_wanted && self.store(peer.store_id).is_live() && !voters.contains(&peer.store_id)
         };
         region.peers.iter().filter(stays).map(|peer| peer.store_id).collect()
     }
@@ -295,9 +295,10 @@ impl ClusterView<'_> {
     /// A removed store keeps one only while the other stores are merely busy.
     fn stand_ins(&self, region: &Region, leaving: &[StoreId]) -> impl Iterator<Item = StoreId> {
         let is_short = self.obstacle(region).is_none();
-        let is_there = |id: &StoreId| is_short || self.store(*id).state != StoreState::Removed;
+        let is_there =
+            |id: &StoreId| is_short || !matches!(self.store(*id).eligibility, Eligibility::Removed { .. });
         let mut stores: Vec<StoreId> = leaving.iter().copied().filter(is_there).collect();
-        stores.sort_by_key(|id| !self.store(*id).is_live);
+        stores.sort_by_key(|id| !self.store(*id).is_live());
         stores.into_iter()
     }
 
@@ -305,12 +306,12 @@ impl ClusterView<'_> {
     fn obstacle(&self, region: &Region) -> Option<Obstacle> {
         let voters = voters_of(region);
         let others = || self.stores.keys().filter(|id| !voters.contains(id)).map(|id| self.store(*id));
-        let others = || others().filter(|store| store.is_live && store.keeps());
+        let others = || others().filter(|store| store.is_up());
         if others().next().is_none() {
             Some(Obstacle::NoStore)
-        } else if others().all(|store| store.is_full) {
+        } else if others().all(|store| !store.has_room()) {
             Some(Obstacle::NoRoom)
-        } else if others().all(|store| store.is_full || store.is_provisional) {
+        } else if others().all(|store| !store.has_room() || store.is_provisional) {
             Some(Obstacle::OnlyProvisional)
         } else {
             None

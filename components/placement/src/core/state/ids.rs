@@ -1,4 +1,7 @@
-//! Blocks of ids that are never given out twice.
+//! Blocks of ids.
+//!
+//! A commit for each id would slow every split. So one commit reserves a block, whose holder gives out ids from memory. A
+//! holder that stops loses the rest of its block: ids have gaps, but none is given out twice.
 
 /// Leased ids that the holder gives out one after the other. When it stops, the rest is lost.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -34,16 +34,15 @@ impl Learners {
         wanted: impl Fn(RegionId) -> Vec<StoreId> + 'a,
     ) -> Vec<(RegionId, Vec<StoreId>)> {
         let Replacement { removed, added } = replacement;
-        let is_in = |regions: &[types::Region], id| regions.iter().any(|region| region.id == id);
         let mut rows = Vec::new();
-        for new in added.iter().filter(|new| !is_in(removed, new.id)) {
+        for new in added.iter().filter(|new| removed.iter().all(|old| old.id != new.id)) {
             let parents = removed.iter().filter(|old| old.range.overlaps(&new.range));
             let mut store_ids: Vec<StoreId> = parents.flat_map(|old| wanted(old.id)).collect();
             store_ids.sort_unstable();
             store_ids.dedup();
             rows.push((new.id, store_ids));
         }
-        rows.extend(removed.iter().filter(|old| !is_in(added, old.id)).map(|old| (old.id, Vec::new())));
+        rows.extend(replacement.gone().map(|old| (old.id, Vec::new())));
         rows.retain(|(id, store_ids)| self.of(*id) != store_ids.as_slice());
         rows
     }

@@ -1,4 +1,7 @@
 //! The broken links that stores have reported to the placement leader.
+//!
+//! Two stores may both reach placement but not each other, and would be no quorum together. So each report lists the stores
+//! that its sender cannot reach, and replaces that sender's previous list.
 
 use std::collections::BTreeMap;
 

@@ -12,6 +12,7 @@ pub(crate) mod identity;
 pub(crate) mod ids;
 pub(crate) mod learners;
 pub(crate) mod links;
+pub(crate) mod operations;
 pub(crate) mod registry;
 pub(crate) mod rows;
 pub(crate) mod tso;

@@ -1,46 +1,19 @@
-//! Changes that operators request: the placement leader checks them against the region as it is, and makes them operations.
+//! The translation of an operator's request into a goal.
+//!
+//! A request such as "add a replica" is relative, and would not be safe to repeat. A goal names all peers that the region
+//! should have, or its leader. A new replica is accepted only on a member that may be live, is not draining, and is not
+//! full.
 
 use types::{Goal, Objection, PeerIdentity, PeerRole, Region, StoreId, StoreState};
 
+use super::Cluster;
 use crate::core::{
-    api::{
-        ChangeRequest, Error, OperationState, RegionChange, Result, operation::Operation,
-        request::LeaderAnswer,
-    },
-    leader::{serving::Serving, transact::Transaction},
-    limits::operations_running_max,
+    api::{Error, OperationState, RegionChange, Result, request::LeaderAnswer},
+    leader::transaction::Transaction,
     scheduler::{provisional_voters_max, voters_of},
 };
 
-impl Serving {
-    /// Begins the operation that an operator asks for. `None`: it waits for the transaction's rows or ids. A request with the id
-    /// of an operation that runs or has ended is that operation, whatever else it says.
-    pub(crate) fn draft_change(
-        &mut self,
-        request: &ChangeRequest,
-        txn: &mut Transaction,
-    ) -> Result<Option<LeaderAnswer>> {
-        let ChangeRequest { region_id, change, change_id, deadline, author, .. } = request;
-        let other_id = if let RegionChange::Merge(id) = change { id } else { region_id };
-        if txn.changes_stores() || txn.has_order_for(*region_id) || txn.has_order_for(*other_id) {
-            return Ok(None);
-        }
-        if *change_id != 0 && self.operations.is_known(*change_id) {
-            return Ok(Some(LeaderAnswer::ChangeRegion(*change_id)));
-        }
-        let (region, goal) = self.check_change(request, txn.begun().count())?;
-        let region = region.clone();
-        let Some(operation) = self.draft(&region, goal, *change_id, *deadline) else { return Ok(None) };
-        let operation_id = operation.id;
-        let mut then_merges = None;
-        if let (RegionChange::Merge(other_id), None) = (change, operation.goal.absorbs()) {
-            then_merges = Some(if region.id == *other_id { *region_id } else { *other_id });
-        }
-        let pin = self.pin_time_of(request, &region, &operation.goal);
-        txn.begin(self.now, Operation { author: author.clone(), then_merges, pin, ..operation });
-        Ok(Some(LeaderAnswer::ChangeRegion(operation_id)))
-    }
-
+impl Cluster {
     /// Cancels an operation. `None`: it begins or ends with this transaction, so the request waits for the commit.
     pub(crate) fn draft_cancel(&self, id: u64, txn: &mut Transaction) -> Result<Option<LeaderAnswer>> {
         if txn.operations().any(|status| status.operation.id == id) {
@@ -54,35 +27,13 @@ impl Serving {
         Ok(Some(LeaderAnswer::CancelOperation(())))
     }
 
-    /// Returns the region that carries out a change, and its goal, if the change can begin beside `begun_count` operations
-    /// that are not committed yet.
-    pub(crate) fn check_change(
-        &self,
-        request: &ChangeRequest,
-        begun_count: usize,
-    ) -> Result<(&Region, Goal)> {
-        let ChangeRequest { region_id, change, epoch, change_id, .. } = request;
-        let region = self.find_region(*region_id).ok_or(Error::RegionNotFound(*region_id))?;
-        if *change_id >= self.ids.next_row {
-            return Err(Error::Invalid(format!("{change_id} was never allocated as an id: ask for one")));
-        }
-        if epoch.is_some_and(|epoch| epoch != region.epoch) {
-            return Err(Error::EpochNotMatch { region_id: *region_id, current: region.epoch });
-        }
-        self.check_free(region)?;
-        let (region, goal) = self.goal_of(region, change)?;
-        self.check_goal(region, &goal, true).map_err(|objection| refusal(region, objection))?;
-        self.check_pins(request, region, &goal)?;
-        let count_max = operations_running_max(self.registry.members().count());
-        if self.operations.running().len() + begun_count >= count_max {
-            return Err(Error::Busy { reason: format!("{count_max} operations are running") });
-        }
-        Ok((region, goal))
-    }
-
     /// Returns the region that carries out a change, and its goal, if the stores that the change names can take part. Only a
     /// merge may fall to another region.
-    fn goal_of<'a>(&'a self, region: &'a Region, change: &RegionChange) -> Result<(&'a Region, Goal)> {
+    pub(crate) fn goal_of<'a>(
+        &'a self,
+        region: &'a Region,
+        change: &RegionChange,
+    ) -> Result<(&'a Region, Goal)> {
         let no_peer = |id| Error::Invalid(format!("region {} has no replica on store {id}", region.id));
         let find = |id: StoreId| region.find_peer_on(id).ok_or_else(|| no_peer(id));
         let has_peer = |PeerIdentity { id, store_id, .. }| {
@@ -118,7 +69,7 @@ impl Serving {
             }
             RegionChange::TransferLeader(id) => {
                 self.check_live(*id)?;
-                if self.soft.is_suspected(*id) {
+                if self.reported.is_suspected(*id) {
                     // The agent repeats the request, so a store that has just returned gets the region.
                     let reason = format!("store {id} is suspected to be down: it cannot become leader");
                     return Err(Error::Unavailable { reason });
@@ -133,7 +84,7 @@ impl Serving {
         }
         self.check_provisional(region, &voters)?;
         // A change of voters does not wait for the learner of a silent store, but removes it.
-        learners.retain(|id| !voters.contains(id) && self.soft.is_live(self.now, *id));
+        learners.retain(|id| !voters.contains(id) && self.is_live(*id));
         Ok((region, Goal::on_stores(region, &voters, &learners)))
     }
 
@@ -186,7 +137,7 @@ impl Serving {
 
     fn check_live(&self, id: StoreId) -> Result<()> {
         self.registry.member(id)?;
-        if self.soft.may_be_live(self.now, id) {
+        if self.may_be_live(id) {
             return Ok(());
         }
         Err(Error::Invalid(format!("store {id} has not reported for a while: nothing can move there")))

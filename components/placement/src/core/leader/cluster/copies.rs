@@ -1,26 +1,30 @@
-//! The placement leader's question to [`types::Copies`]. No operation begins or goes on against the answer.
+//! The check that a region can spare the replicas that a goal removes.
+//!
+//! Any move, merge or repair could drop a majority, or the last correct replica. [`types::Copies`] has the rule, and this
+//! module supplies its facts from the reports. No operation begins against an objection, and a running move is checked again
+//! with every transaction.
 
 use types::{Copies, CopyFacts, Feature, Goal, Objection, PeerId, PeerIdentity, Region};
 
+use super::Cluster;
 use crate::core::{
     api::{OperationState, operation::Operation},
-    leader::serving::Serving,
     limits::OBJECTION_WAIT,
 };
 
-impl Serving {
+impl Cluster {
     /// Returns the copies of a region by the reports of its leader and its stores, without regard to a dispute.
     pub(crate) fn copies<'a>(
         &'a self,
         region: &'a Region,
     ) -> Copies<'a, impl Fn(&PeerIdentity) -> CopyFacts> {
-        let [down, pending] = self.soft.troubled_peers(region);
+        let [down, pending] = self.reported.troubled_peers(region);
         let facts = move |&PeerIdentity { id, store_id, .. }: &PeerIdentity| CopyFacts {
-            is_heard: self.soft.may_be_live(self.now, store_id)
-                && !self.soft.is_suspected(store_id)
+            is_heard: self.may_be_live(store_id)
+                && !self.reported.is_suspected(store_id)
                 && !down.contains(&id),
             is_current: !pending.contains(&id),
-            is_whole: !self.soft.scrubs.is_damaged(region.id, id),
+            is_whole: !self.reported.damage.contains(region.id, id),
         };
         Copies { peers: &region.peers, is_disputed: false, facts }
     }
@@ -42,7 +46,7 @@ impl Serving {
             return Ok(());
         }
         let copies = Copies { is_disputed: is_disputed(region), ..self.copies(region) };
-        self.soft.link_reports.links().check_change(&copies, goal.peers())?;
+        self.reported.link_reports.links().check_change(&copies, goal.peers())?;
         if !is_of_operator {
             return copies.check_change(goal.peers());
         }
@@ -56,7 +60,7 @@ impl Serving {
     pub(crate) fn awaited_comparison(&self, operation: &Operation) -> Option<Vec<PeerId>> {
         let region = self.find_region(operation.region_id)?;
         if operation.goal.peers().is_empty()
-            || self.soft.scrubs.cleared_moves.contains(&operation.id)
+            || self.reported.cleared_moves.contains(&operation.id)
             || !self.settings.cluster_version.has(Feature::Scrub)
         {
             return None;
@@ -64,8 +68,7 @@ impl Serving {
         // A store that has only missed a few heartbeats is not lost, so dropping its replica is no repair.
         let known = self.copies(region);
         let facts = |peer: &PeerIdentity| CopyFacts {
-            is_heard: self.soft.may_be_live(self.now, peer.store_id)
-                && self.registry.member(peer.store_id).is_ok(),
+            is_heard: self.may_be_live(peer.store_id) && self.registry.member(peer.store_id).is_ok(),
             ..(known.facts)(peer)
         };
         Copies { peers: &region.peers, is_disputed: self.verified_of(region.id).is_disputed, facts }
@@ -88,7 +91,7 @@ impl Serving {
             | Objection::LastCopy
             | Objection::Unreliable(_)
             | Objection::Corrupt(_) => {
-                self.soft.time_without_progress(self.now, operation.id) >= OBJECTION_WAIT
+                self.reported.time_without_progress(self.now, operation.id) >= OBJECTION_WAIT
             }
         };
         (is_final && !region.configuration().is_joint())

@@ -1,12 +1,17 @@
-//! The load of regions and stores, as the placement leader remembers it between the scheduler's looks.
+//! The load of regions and stores, between the scheduler's looks.
+//!
+//! Request rates vary from one measurement to the next, and a move costs more than a short peak. So each rate is averaged
+//! with the previous one, and expires if no store repeats it. A store counts as overloaded only after every look for
+//! `OVERLOAD_TIME` has found it so.
 
 use std::collections::BTreeMap;
 
 use types::{Instant, RegionId, StoreId};
 
+use super::Cluster;
 use crate::core::{
     api::protocol::{BusyRegion, Order, Spread, Traffic},
-    leader::serving::Serving,
+    leader::outbox::Outbox,
     limits::{BUSY_RATE_MIN, BUSY_TIME, MEAN_LOAD_MIN, OVERLOAD_TIME, RATE_MAX, TRAFFIC_LIFE},
     scheduler::{Busy, Plan},
     state::directory::Replacement,
@@ -91,20 +96,20 @@ impl Loads {
     }
 }
 
-impl Serving {
+impl Cluster {
     /// Takes what a look has found out about load, and orders its splits.
-    pub(crate) fn follow_load(&mut self, plan: &mut Plan) {
-        let (loads, now) = (&mut self.soft.loads, self.now.monotonic);
+    pub(crate) fn follow_load(&mut self, plan: &mut Plan, outbox: &mut Outbox) {
+        let (loads, now) = (&mut self.reported.loads, self.now.monotonic);
         let since = |id: &StoreId| (*id, loads.overloaded_since.get(id).copied().unwrap_or(now));
         loads.overloaded_since = plan.overloaded.iter().map(since).collect();
         loads.hot_spots = std::mem::take(&mut plan.hot_spots);
         metrics::gauge!(telemetry::names::PLACEMENT_HOT_SPOTS).set(loads.hot_spots.len() as f64);
         for (region_id, key, why) in std::mem::take(&mut plan.splits) {
             let Some(region) = self.directory.find_by_id(region_id) else { continue };
-            let (Some(leader), epoch) = (self.soft.leader_store(region), region.epoch) else { continue };
+            let (Some(leader), epoch) = (self.reported.leader_store(region), region.epoch) else { continue };
             tracing::info!(name: telemetry::EVENT, region = region_id.0, why, "region {region_id} is split to spread its load: {why}");
-            self.soft.loads.regions.entry(region_id).and_modify(|load| load.busy.is_splitting = true);
-            self.order(leader, Order::Split(region_id, epoch, key));
+            self.reported.loads.regions.entry(region_id).and_modify(|load| load.busy.is_splitting = true);
+            outbox.order(leader, Order::Split(region_id, epoch, key));
         }
     }
 }

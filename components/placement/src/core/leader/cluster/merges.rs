@@ -1,16 +1,19 @@
-//! Merges at the placement leader. One operation holds both regions, and the leader of the left one carries it out. If
-//! an operator names regions on different stores, the operation first moves the smaller one.
+//! Merges at the placement leader.
+//!
+//! Two regions can merge only on the same stores. If an operator names regions on different stores, the operation first
+//! moves the smaller one. Then the leader of the left region carries out the merge. One operation holds both regions
+//! throughout, so no other can move them apart.
 
-use types::{Feature, Goal, Objection, PeerRole, Region, RegionId, RegionSize, StoreId, StoreLoad, WallTime};
+use types::{Feature, Goal, Objection, PeerRole, Region, RegionId, RegionSize, StoreId, StoreLoad};
 
-use super::changes::refusal;
+use super::{Cluster, changes::refusal};
 use crate::core::{
     api::{Error, OperationState, Result, operation::Operation},
-    leader::{serving::Serving, transact::Transaction},
+    leader::transaction::Transaction,
     limits::{MERGE_BYTES_MAX, MERGE_SPLIT_PART, TRANSFER_DEADLINE},
 };
 
-impl Serving {
+impl Cluster {
     /// Returns the one of two regions that takes the first step of an operator's merge, and its goal.
     pub(crate) fn merge_goal<'a>(
         &'a self,
@@ -28,11 +31,11 @@ impl Serving {
         if let Some(disputed) = [region, other].into_iter().find(|it| self.verified_of(it.id).is_disputed) {
             return Err(refusal(disputed, Objection::Disputed));
         }
-        let size_of = |region: &Region| self.soft.size(region.id).map(|size| size.size_bytes);
+        let size_of = |region: &Region| self.reported.size(region.id).map(|size| size.size_bytes);
         let (staying, moving) =
             if size_of(target) < size_of(source) { (source, target) } else { (target, source) };
         let mut store_ids = staying.peers.iter().map(|peer| peer.store_id);
-        if let Some(id) = store_ids.find(|id| !self.soft.may_be_live(self.now, *id)) {
+        if let Some(id) = store_ids.find(|id| !self.may_be_live(*id)) {
             return refuse(&format!("need store {id} for a merge, which has not reported for a while"));
         }
         if target.has_stores_of(source) {
@@ -73,7 +76,7 @@ impl Serving {
         {
             return self.draft_end(moved, OperationState::Failed, objection.to_string(), txn);
         }
-        let deadline = WallTime(self.now.wall.0 + TRANSFER_DEADLINE.as_secs() * 1_000);
+        let deadline = self.wall_after(TRANSFER_DEADLINE);
         let (region_id, goal, epoch) = (target.id, Goal::absorbing(source), target.epoch);
         txn.begin(
             self.now,
@@ -100,7 +103,7 @@ impl Serving {
     /// Returns the size of the largest region that the scheduler may make by a merge.
     pub(crate) fn merged_size_max(&self) -> RegionSize {
         let lowest = |limit_of: fn(&StoreLoad) -> u64| {
-            let limits = self.soft.stores.values().map(|store| limit_of(&store.load));
+            let limits = self.reported.stores.values().map(|store| limit_of(&store.load));
             limits.filter(|it| *it > 0).min().unwrap_or(u64::MAX) / MERGE_SPLIT_PART
         };
         RegionSize {

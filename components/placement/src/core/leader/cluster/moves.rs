@@ -1,4 +1,8 @@
-//! The peers that have just moved, and whose bytes the free space of their stores does not show yet.
+//! The replicas that have just moved.
+//!
+//! A store reports its free space late, and gets the space of a removed replica back only after a compaction. By the
+//! reports alone, the scheduler would overfill one store and keep emptying another. So each arrival and departure counts
+//! for a fixed time, beside the reports.
 
 use std::collections::{BTreeMap, VecDeque};
 

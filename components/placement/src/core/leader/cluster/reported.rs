@@ -1,38 +1,43 @@
-//! The knowledge of the placement leader that comes from reports. It ends with the leadership, and is complete again when
-//! every store has reported.
+//! The state that stores report to the placement leader: leaders, sizes, load and liveness.
+//!
+//! It changes too often to be replicated, so it lives in memory, and each new placement leader collects it again. A missing
+//! report then proves nothing: silence counts only from the beginning of this leadership, and the scheduler waits until
+//! every store has reported or has had the time to.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use actor::Now;
 use types::{
     Epoch, Incarnation, Instant, LeaderReport, PeerId, PeerIdentity, Pin, Region, RegionId, RegionRoute,
-    RegionSize, Soundness, StoreId, StoreLoad, StoreRecord, StoreStatus, Term, WallTime,
+    RegionSize, StoreId, StoreLoad, StoreRecord, StoreStatus, Term, WallTime,
 };
 
-use super::{load::Loads, moves::RecentMoves};
+use super::{Cluster, damage::DamageReports, load::Loads, moves::RecentMoves};
 use crate::core::{
     api::{
         OperationState, OperationStatus, may_lead,
         operation::{Operation, Seen},
         stand_in,
     },
-    leader::scrub_state::Scrubs,
     limits::{LEADER_HIDDEN_AFTER, SOFT_STATE_WAIT, STOP_REPEAT, STORE_LIVE_WITHIN, STUCK_LOGGED_AFTER},
     scheduler::RegionSummary,
-    state::{links::LinkReports, registry::Registry},
+    state::links::LinkReports,
 };
 
-/// The soft state of one leadership.
+/// The reported state of one leadership.
 #[derive(Debug, Default)]
-pub(crate) struct Soft {
+pub(crate) struct ReportedState {
     pub(crate) led_since: Instant,
-    pub(crate) stores: BTreeMap<StoreId, StoreSoft>,
+    pub(crate) stores: BTreeMap<StoreId, ReportedStore>,
     /// Stores that registered in this leadership, with the time: their first report is on its way.
     pub(crate) registered: BTreeMap<StoreId, Instant>,
     /// The address from which each store has reported last. Its row follows once that address is free.
     pub(crate) addresses: BTreeMap<StoreId, String>,
     /// The last leader of each region. It is remembered while the region has none.
-    leaders: BTreeMap<RegionId, LeaderSoft>,
+    leaders: BTreeMap<RegionId, ReportedLeader>,
     /// The time since which a region has no known leader, if that began in this leadership.
     unled_since: BTreeMap<RegionId, Instant>,
     /// The stores whose heartbeats do not reach the placement leader's store.
@@ -47,16 +52,16 @@ pub(crate) struct Soft {
     steps: BTreeMap<u64, Step>,
     /// Changes of peers that ended before their goal. The regions' leaders may still be at work on them.
     stopped: BTreeMap<RegionId, (u64, Instant)>,
-    /// The regions that their pinned leader does not lead.
-    pub(crate) displaced: BTreeMap<RegionId, Displaced>,
+    /// The running operations whose comparison has found no difference.
+    pub(crate) cleared_moves: BTreeSet<u64>,
     pub(crate) loads: Loads,
     pub(crate) moves: RecentMoves,
-    pub(crate) scrubs: Scrubs,
+    pub(crate) damage: DamageReports,
 }
 
 /// The state of a store by its last report.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct StoreSoft {
+pub(crate) struct ReportedStore {
     pub(crate) heard_at: Now,
     pub(crate) load: StoreLoad,
     /// The identity of the process: the number of starts, and the time of this one. Processes that run on copies of one data
@@ -66,14 +71,6 @@ pub(crate) struct StoreSoft {
     /// True if all regions that it leads are known: not between the parts of a full report.
     pub(crate) is_complete: bool,
     pub(crate) is_full_wanted: bool,
-}
-
-/// A pinned leader that does not lead.
-#[derive(Debug)]
-pub(crate) struct Displaced {
-    pub(crate) since: Instant,
-    /// The obstacle that an event has named.
-    pub(crate) why: Option<String>,
 }
 
 /// The last step of a running operation.
@@ -88,7 +85,7 @@ struct Step {
 
 /// The report of a region's leader, without the descriptor.
 #[derive(Clone, Debug)]
-struct LeaderSoft {
+struct ReportedLeader {
     peer: PeerIdentity,
     /// False if the store no longer leads the region, or has to report everything again.
     is_leading: bool,
@@ -98,7 +95,7 @@ struct LeaderSoft {
     size: RegionSize,
 }
 
-impl LeaderSoft {
+impl ReportedLeader {
     fn leads(&self, region: &Region) -> bool {
         self.is_leading && region.find_peer(self.peer.id).is_some()
     }
@@ -109,33 +106,10 @@ impl LeaderSoft {
     }
 }
 
-impl Soft {
-    /// Returns whether a store has reported lately.
-    pub(crate) fn is_live(&self, now: Now, id: StoreId) -> bool {
-        self.stores.get(&id).is_some_and(|it| now.monotonic.since(it.heard_at.monotonic) < STORE_LIVE_WITHIN)
-    }
-
+impl ReportedState {
     /// Returns whether a store is suspected to be down. Store heartbeats show that long before the missing reports do.
     pub(crate) fn is_suspected(&self, id: StoreId) -> bool {
         self.suspected.contains(&id)
-    }
-
-    /// Returns whether a store has reported lately, or may have reported to the leader before this one.
-    pub(crate) fn may_be_live(&self, now: Now, id: StoreId) -> bool {
-        !self.is_silent_for(now, id, STORE_LIVE_WITHIN)
-    }
-
-    /// Returns whether a store has been silent for this time, of which the part before this leadership does not count: the
-    /// store may have reported to the leader before.
-    pub(crate) fn is_silent_for(&self, now: Now, id: StoreId, time: Duration) -> bool {
-        let heard_at = self.stores.get(&id).map_or(self.led_since, |store| store.heard_at.monotonic);
-        now.monotonic.since(heard_at.max(self.led_since)) >= time
-    }
-
-    /// Returns whether the soft state is complete: every store has reported, or had time enough to.
-    pub(crate) fn is_complete(&self, now: Now, registry: &Registry) -> bool {
-        let is_over = now.monotonic.since(self.led_since) >= SOFT_STATE_WAIT;
-        is_over || registry.members().all(|record| self.has_all_of(record.id))
     }
 
     /// Returns a store's last load; all zero if it has not reported.
@@ -162,7 +136,7 @@ impl Soft {
     pub(crate) fn set_leader(&mut self, report: LeaderReport) {
         let LeaderReport { region, leader: peer, term, down_peers, pending_peers, size } = report;
         if self.leaders.get(&region.id).is_none_or(|known| !known.is_leading || known.term <= term) {
-            let leader = LeaderSoft { peer, is_leading: true, term, down_peers, pending_peers, size };
+            let leader = ReportedLeader { peer, is_leading: true, term, down_peers, pending_peers, size };
             self.leaders.insert(region.id, leader);
             self.unled_since.remove(&region.id);
         }
@@ -271,7 +245,7 @@ impl Soft {
     pub(crate) fn end_operation(&mut self, now: Now, status: &OperationStatus) {
         let Operation { id, region_id, goal, .. } = &status.operation;
         self.steps.remove(id);
-        self.scrubs.cleared_moves.remove(id);
+        self.cleared_moves.remove(id);
         if status.state != OperationState::Done && !goal.peers().is_empty() {
             self.stopped.insert(*region_id, (*id, now.monotonic));
         }
@@ -289,69 +263,94 @@ impl Soft {
         (now.monotonic.since(*at) < STOP_REPEAT).then_some(*id)
     }
 
-    /// Returns the route to a region: its row and its leader.
-    pub(crate) fn route(
-        &self,
-        now: Now,
-        region: &Region,
-        soundness: Soundness,
-        pins: Vec<Pin>,
-    ) -> RegionRoute {
-        // A silent store leads nothing any more, whatever its last report says.
-        let leader = self.leader_of(region).filter(|leader| self.is_live(now, leader.peer.store_id));
-        RegionRoute {
-            region: region.clone(),
-            leader: leader.and_then(|leader| region.find_peer(leader.peer.id)),
-            stand_in: if leader.is_none() { self.stand_in(now, region) } else { None },
-            down_peers: leader.map(|leader| leader.down_peers.clone()).unwrap_or_default(),
-            pending_peers: leader.map(|leader| leader.pending_peers.clone()).unwrap_or_default(),
-            size: self.size(region.id).unwrap_or_default(),
-            soundness,
-            pins,
-        }
-    }
-
-    /// Returns a store's row with its present state.
-    pub(crate) fn store_status(&self, now: Now, record: &StoreRecord, obstacle: String) -> StoreStatus {
-        let soft = self.stores.get(&record.id);
-        let is_new = |at: &Instant| now.monotonic.since(*at) < STORE_LIVE_WITHIN;
-        StoreStatus {
-            record: record.clone(),
-            load: soft.map(|store| store.load),
-            last_heard: soft.map_or(WallTime(0), |store| store.heard_at.wall),
-            is_live: self.may_be_live(now, record.id) || self.registered.get(&record.id).is_some_and(is_new),
-            obstacle,
-            unreachable: self.link_reports.unreachable_from(record.id).to_vec(),
-            hot_spot: self.loads.hot_spots.get(&record.id).cloned().unwrap_or_default(),
-        }
-    }
-
     /// Asks every store for a full report.
     pub(crate) fn want_full_reports(&mut self) {
         self.stores.values_mut().for_each(|store| store.is_full_wanted = true);
     }
 
+    fn leader_of(&self, region: &Region) -> Option<&ReportedLeader> {
+        self.leaders.get(&region.id).filter(|leader| leader.leads(region))
+    }
+}
+
+impl Cluster {
+    /// Returns whether a store has reported lately.
+    pub(crate) fn is_live(&self, id: StoreId) -> bool {
+        self.reported
+            .stores
+            .get(&id)
+            .is_some_and(|it| self.now.monotonic.since(it.heard_at.monotonic) < STORE_LIVE_WITHIN)
+    }
+
+    /// Returns whether a store has reported lately, or may have reported to the leader before this one.
+    pub(crate) fn may_be_live(&self, id: StoreId) -> bool {
+        !self.is_silent_for(id, STORE_LIVE_WITHIN)
+    }
+
+    /// Returns whether a store has been silent for this time, of which the part before this leadership does not count: the
+    /// store may have reported to the leader before.
+    pub(crate) fn is_silent_for(&self, id: StoreId, time: Duration) -> bool {
+        let heard_at =
+            self.reported.stores.get(&id).map_or(self.reported.led_since, |store| store.heard_at.monotonic);
+        self.now.monotonic.since(heard_at.max(self.reported.led_since)) >= time
+    }
+
+    /// Returns whether the reported state is complete: every store has reported, or had time enough to.
+    pub(crate) fn has_all_reports(&self) -> bool {
+        let is_over = self.now.monotonic.since(self.reported.led_since) >= SOFT_STATE_WAIT;
+        is_over || self.registry.members().all(|record| self.reported.has_all_of(record.id))
+    }
+
+    /// Returns the route to a region: its row and its leader.
+    pub(crate) fn route(&self, region: &Region, pins: Vec<Pin>) -> RegionRoute {
+        // A silent store leads nothing any more, whatever its last report says.
+        let leader = self.reported.leader_of(region).filter(|leader| self.is_live(leader.peer.store_id));
+        RegionRoute {
+            region: region.clone(),
+            leader: leader.and_then(|leader| region.find_peer(leader.peer.id)),
+            stand_in: if leader.is_none() { self.stand_in(region) } else { None },
+            down_peers: leader.map(|leader| leader.down_peers.clone()).unwrap_or_default(),
+            pending_peers: leader.map(|leader| leader.pending_peers.clone()).unwrap_or_default(),
+            size: self.reported.size(region.id).unwrap_or_default(),
+            soundness: self.soundness_of(region),
+            pins,
+        }
+    }
+
+    /// Returns a store's row with its present state.
+    pub(crate) fn store_status(&self, record: &StoreRecord, obstacle: String) -> StoreStatus {
+        let reported = self.reported.stores.get(&record.id);
+        let is_new = |at: &Instant| self.now.monotonic.since(*at) < STORE_LIVE_WITHIN;
+        StoreStatus {
+            record: record.clone(),
+            load: reported.map(|store| store.load),
+            last_heard: reported.map_or(WallTime(0), |store| store.heard_at.wall),
+            is_live: self.may_be_live(record.id)
+                || self.reported.registered.get(&record.id).is_some_and(is_new),
+            obstacle,
+            unreachable: self.reported.link_reports.unreachable_from(record.id).to_vec(),
+            hot_spot: self.reported.loads.hot_spots.get(&record.id).cloned().unwrap_or_default(),
+        }
+    }
+
     /// Returns a voter that may lead a region without the placement leader's knowledge, once an election would have been
     /// reported. The other voters would not do: a voter that is cut off from the leader has no hint for a client.
-    fn find_hidden_leader(&self, now: Now, region: &Region) -> Option<PeerIdentity> {
-        let since = self.unled_since.get(&region.id).copied().unwrap_or(self.led_since);
-        if now.monotonic.since(since) < LEADER_HIDDEN_AFTER {
+    fn find_hidden_leader(&self, region: &Region) -> Option<PeerIdentity> {
+        let since = self.reported.unled_since.get(&region.id).copied().unwrap_or(self.reported.led_since);
+        if self.now.monotonic.since(since) < LEADER_HIDDEN_AFTER {
             return None;
         }
-        let is_reporting = |id| self.is_live(now, id) && !self.is_suspected(id) && self.has_all_of(id);
-        stand_in::in_turn(now.monotonic, region, |id| !is_reporting(id))
+        let is_reporting =
+            |id| self.is_live(id) && !self.reported.is_suspected(id) && self.reported.has_all_of(id);
+        stand_in::in_turn(self.now.monotonic, region, |id| !is_reporting(id))
     }
 
     /// Returns a peer to ask while a region has no known leader. During an election that is the last leader or, if its
     /// store is silent, a voter on a live store.
-    fn stand_in(&self, now: Now, region: &Region) -> Option<PeerIdentity> {
-        let last = self.leaders.get(&region.id).and_then(|last| region.find_peer(last.peer.id));
-        let is_live = |peer: &PeerIdentity| self.is_live(now, peer.store_id);
+    fn stand_in(&self, region: &Region) -> Option<PeerIdentity> {
+        let last = self.reported.leaders.get(&region.id).and_then(|last| region.find_peer(last.peer.id));
+        let is_live = |peer: &PeerIdentity| self.is_live(peer.store_id);
         let live_voter = || region.peers.iter().copied().find(|peer| may_lead(*peer) && is_live(peer));
-        self.find_hidden_leader(now, region).or_else(|| last.filter(is_live)).or_else(live_voter).or(last)
-    }
-
-    fn leader_of(&self, region: &Region) -> Option<&LeaderSoft> {
-        self.leaders.get(&region.id).filter(|leader| leader.leads(region))
+        self.find_hidden_leader(region).or_else(|| last.filter(is_live)).or_else(live_voter).or(last)
     }
 }

@@ -1,17 +1,21 @@
-//! Retirement of store ids: the one check before each, the ids that placement retires by itself, and the reasons why a store
-//! cannot be emptied.
+//! The retirement of store ids, and the reasons why a store cannot be emptied.
+//!
+//! A silent store may return with the only replica of a region, but a retired id never returns. So a lost store first has
+//! its replicas replaced, and keeps its id meanwhile. Outside a recovery, every retirement passes one check that no region
+//! needs the store, whether an operator or placement asks.
 
 use std::collections::BTreeMap;
 
 use actor::Now;
 use types::{Incarnation, Instant, Region, RegionId, StoreId, StoreRecord, StoreState};
 
+use super::Cluster;
 use crate::core::{
     api::{
         Error, Result,
         need::{has_live_majority, is_needed},
     },
-    leader::{serving::Serving, transact::Transaction},
+    leader::transaction::Transaction,
     limits::{
         ADDRESS_RETURNED_AFTER, STORE_LIVE_WITHIN, STORE_UNHEARD_KEPT, STORES_UNHEARD_MAX, STUCK_LOGGED_AFTER,
     },
@@ -65,7 +69,7 @@ impl StuckStores {
     }
 }
 
-impl Serving {
+impl Cluster {
     /// Returns the rows that change with a store's state, unless that would retire a store that is needed.
     pub(crate) fn change_state(&self, id: StoreId, state: StoreState) -> Result<Change> {
         self.registry.set_state(id, state, || self.check_unneeded(id))
@@ -74,12 +78,12 @@ impl Serving {
     /// Refuses to retire the id of a store that is alive and has peers, or that a region needs. Every retirement outside a
     /// recovery passes this check.
     fn check_unneeded(&self, id: StoreId) -> Result<()> {
-        if self.soft.placement_group.is_none() || !self.soft.is_complete(self.now, &self.registry) {
+        if self.reported.placement_group.is_none() || !self.has_all_reports() {
             let reason = "placement has just begun to lead, and does not know every region's state yet";
             return Err(Error::Busy { reason: reason.to_owned() });
         }
         let regions = || self.all_regions();
-        if self.soft.may_be_live(self.now, id) && regions().any(|region| region.find_peer_on(id).is_some()) {
+        if self.may_be_live(id) && regions().any(|region| region.find_peer_on(id).is_some()) {
             return Err(Error::Invalid(format!(
                 "store {id} is alive and has replicas: run `sheaf store drain {id}` first, and wait until it has none"
             )));
@@ -90,7 +94,7 @@ impl Serving {
 
     /// Returns the refusal to retire a store that these regions need, with advice for the operator.
     fn refusal(&self, id: StoreId, regions: &[&Region]) -> Error {
-        let is_live_without = |other| other != id && self.soft.is_live(self.now, other);
+        let is_live_without = |other| other != id && self.is_live(other);
         let stranded = regions.iter().filter(|region| !has_live_majority(region, is_live_without));
         let advice = match stranded.count() {
             0 => format!(
@@ -100,7 +104,7 @@ impl Serving {
                 "{count} of them have no majority without it. Start it again with its disk; if the disk is lost, run `sheaf recover plan`"
             ),
         };
-        let sizes = regions.iter().filter_map(|region| self.soft.size(region.id));
+        let sizes = regions.iter().filter_map(|region| self.reported.size(region.id));
         let size_bytes = sizes.map(|size| size.size_bytes).fold(0, u64::saturating_add);
         let named: Vec<String> = regions.iter().take(NAMED_MAX).map(|region| region.id.to_string()).collect();
         Error::Invalid(format!(
@@ -114,10 +118,10 @@ impl Serving {
 
     /// Retires the id of a store that a recovery has fenced. Its copies are lost already, so only majorities count.
     pub(crate) fn retire_lost(&self, id: StoreId, txn: &mut Transaction) -> Result<()> {
-        if self.soft.is_live(self.now, id) {
+        if self.is_live(id) {
             return Err(Error::Invalid(format!("store {id} is alive")));
         }
-        let is_stranded = |region: &&Region| !has_live_majority(region, |id| self.soft.is_live(self.now, id));
+        let is_stranded = |region: &&Region| !has_live_majority(region, |id| self.is_live(id));
         if let Some(region) = self.directory.regions().find(is_stranded) {
             let reason = format!("region {} has not reported a majority yet", region.id);
             return Err(Error::Busy { reason });
@@ -139,9 +143,9 @@ impl Serving {
         if goal.is_some_and(|goal| goal.peers().iter().any(|peer| peer.store_id == id)) {
             return true;
         }
-        let is_live = |other| self.soft.is_live(self.now, other);
-        let is_led = self.soft.leader_store(region).is_some_and(|leader| leader != id && is_live(leader));
-        let links = self.soft.link_reports.links();
+        let is_live = |other| self.is_live(other);
+        let is_led = self.reported.leader_store(region).is_some_and(|leader| leader != id && is_live(leader));
+        let links = self.reported.link_reports.links();
         let is_connected = || links.has_quorum(&region.peers, |it| it.store_id != id && is_live(it.store_id));
         region.find_peer_on(id).is_some()
             && (!is_led
@@ -161,40 +165,35 @@ impl Serving {
         )
     }
 
-    /// Returns the number of voters that a region of the client keyspace should have.
-    pub(crate) fn voter_count(&self) -> usize {
-        usize::try_from(self.settings.voter_count).unwrap_or(1)
-    }
-
     /// Returns whether a store counts as lost, so that its peers are replaced. That is so after the time in the settings, or
     /// at once if another store has come in its place and can take the peers. A lost store that returns keeps the peers that
     /// are left.
     pub(crate) fn is_lost(&self, record: &StoreRecord) -> bool {
         let is_replaced = is_displaced(record) && self.has_successor(record);
         let time = if is_replaced { STORE_LIVE_WITHIN } else { self.settings.replace_after };
-        record.state != StoreState::Removed && self.soft.is_silent_for(self.now, record.id, time)
+        record.state != StoreState::Removed && self.is_silent_for(record.id, time)
     }
 
     /// Returns whether a live store has the address of this one: a store that came with an empty directory, or the one that
     /// this store had replaced, with its disk.
     fn has_successor(&self, record: &StoreRecord) -> bool {
         let is_successor = |other: &&StoreRecord| other.replaces == record.id || other.id == record.replaces;
-        self.registry.records().filter(is_successor).any(|other| self.soft.stores.contains_key(&other.id))
+        self.registry.records().filter(is_successor).any(|other| self.reported.stores.contains_key(&other.id))
     }
 
     /// Returns whether a store may be alive at its address, so that the store `to` cannot have that yet.
     pub(crate) fn keeps_address(&self, id: StoreId, to: StoreId) -> bool {
         // A later start at another address has left this one. Stores that swap addresses would otherwise wait for each other.
         let has_left = |row: &StoreRecord| {
-            self.soft.stores.get(&id).is_some_and(|store| store.run.0 > row.incarnation)
-                && self.soft.addresses.get(&id).is_some_and(|address| *address != row.address)
+            self.reported.stores.get(&id).is_some_and(|store| store.run.0 > row.incarnation)
+                && self.reported.addresses.get(&id).is_some_and(|address| *address != row.address)
         };
         if self.registry.find(id).is_some_and(has_left) {
             return false;
         }
         let is_returning = to != StoreId(0) && self.registry.find(id).is_some_and(|row| row.replaces == to);
         let time = if is_returning { ADDRESS_RETURNED_AFTER } else { STORE_LIVE_WITHIN };
-        !self.soft.is_silent_for(self.now, id, time)
+        !self.is_silent_for(id, time)
     }
 
     /// Refuses a new store while many have registered and never reported.
@@ -221,7 +220,7 @@ impl Serving {
             let is_empty = |store: &StoreSummary| store.peer_count == 0 && store.leaving_count == 0;
             (is_displaced(record) || is_unheard(record))
                 && status.stores.get(&record.id).is_some_and(is_empty)
-                && self.soft.is_silent_for(self.now, record.id, time)
+                && self.is_silent_for(record.id, time)
         };
         for StoreRecord { id, .. } in self.registry.records().filter(may_go) {
             match self.change_state(*id, StoreState::Removed) {

@@ -1,22 +1,28 @@
 //! Changes of the safe points.
+//!
+//! Garbage collection must not remove a version that a transaction can still read. So there are two points: `txn` ends
+//! reads below it, and `gc` follows, and frees the versions. Neither falls, `gc` never passes `txn`, and `txn` waits for
+//! the oldest service that has not expired.
 
 use types::{
     ClusterSettings, Feature, WallTime,
     txn::{SafePoints, ServicePoint, Timestamp},
 };
 
+use super::Cluster;
 use crate::core::{
     api::{Error, Result, request::MoveSafePoints},
-    leader::{serving::Serving, transact::Transaction},
+    leader::transaction::Transaction,
     limits::{SERVICE_NAME_BYTES_MAX, SERVICES_MAX},
-    state::rows::Row,
+    state::{rows::Row, tso::Tso},
 };
 
-impl Serving {
+impl Cluster {
     /// Drafts the change, and returns the safe points after it. It is no change of a setting, so the revision stays.
     pub(crate) fn draft_safe_points(
         &self,
         request: &MoveSafePoints,
+        tso: &Tso,
         txn: &mut Transaction,
     ) -> Result<SafePoints> {
         if !self.settings.cluster_version.has(Feature::Transactions) {
@@ -24,12 +30,8 @@ impl Serving {
                 "safe points need cluster version 2: run `sheaf upgrade finalize`".to_owned(),
             ));
         }
-        let moved = moved(
-            &self.settings.safe_points,
-            request,
-            self.now.wall,
-            Timestamp(self.timestamps.tso.last().version()),
-        )?;
+        let moved =
+            moved(&self.settings.safe_points, request, self.now.wall, Timestamp(tso.last().version()))?;
         if moved != *self.settings.safe_points {
             txn.add(Row::Settings(ClusterSettings {
                 safe_points: Box::new(moved.clone()),

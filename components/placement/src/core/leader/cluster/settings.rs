@@ -1,12 +1,16 @@
 //! Changes of the cluster's settings.
+//!
+//! The settings are one row, which several operators may change at once, and which older binaries also write. So a request
+//! names only the values that it changes, and may name the revision that it has seen. Each effective request raises the
+//! revision, and none sets a field that the cluster version lacks.
 
 use std::{ops::RangeInclusive, time::Duration};
 
 use types::{AccessRole, Balancing, ClusterSettings, Feature, Rights, WallTime};
 
+use super::Cluster;
 use crate::core::{
     api::{Error, request::ChangeSettings},
-    leader::serving::Serving,
     limits::{
         BACKUP_AGE_MAX, BACKUP_AGE_MIN, BACKUP_RECORD_BYTES_MAX, GRANTS_BYTES_MAX, MERGE_AFTER_MAX,
         MERGE_AFTER_MIN, REPLACE_AFTER_MAX, REPLACE_AFTER_MIN, SCRUB_EVERY_MAX, SCRUB_EVERY_MIN,
@@ -14,7 +18,7 @@ use crate::core::{
     },
 };
 
-impl Serving {
+impl Cluster {
     pub(crate) fn check_settings(&self, request: &ChangeSettings) -> Result<(), Error> {
         let refusal = "the replicas of an unresponsive store cannot be replaced";
         check_time(request.replace_after, REPLACE_AFTER_MIN..=REPLACE_AFTER_MAX, refusal)?;

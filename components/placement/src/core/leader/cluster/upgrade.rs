@@ -10,19 +10,20 @@
 
 use types::{ClusterSettings, StoreRecord};
 
+use super::Cluster;
 use crate::core::{
     api::{Error, Result, request::FinalizeUpgrade},
-    leader::{serving::Serving, transact::Transaction},
+    leader::transaction::Transaction,
     state::rows::Row,
 };
 
-impl Serving {
+impl Cluster {
     /// Sets the target. A refusal allows a retry, because the report of a store that has just started may be on its way.
     pub(crate) fn draft_target(&self, request: &FinalizeUpgrade, txn: &mut Transaction) -> Result<()> {
         if request.version <= self.settings.target_version {
             return Ok(());
         }
-        if let Some(silent) = self.registry.members().find(|row| !self.soft.is_live(self.now, row.id)) {
+        if let Some(silent) = self.registry.members().find(|row| !self.is_live(row.id)) {
             let reason = format!("store {} is unresponsive: start it, or forget it", silent.id);
             return Err(Error::Busy { reason });
         }
@@ -60,9 +61,5 @@ impl Serving {
              store with the binary of the others",
             record.address
         )))
-    }
-
-    pub(crate) fn next_settings(&self) -> ClusterSettings {
-        ClusterSettings { revision: self.settings.revision + 1, ..self.settings.clone() }
     }
 }

@@ -1,12 +1,18 @@
-//! Pins at the placement leader. An operation leaves its pin with the transaction that ends it, so the scheduler never sees the
-//! result without the pin. Pins follow their keys through splits and merges.
+//! Pins: the leaders, replicas and boundaries that an operator has chosen.
+//!
+//! Balancing would undo an operator's move within seconds. A pin is a row that tells the scheduler to leave the result
+//! alone. An operation writes its pin in the transaction that ends it, so the scheduler never sees the result without the
+//! pin. Pins follow their keys through splits and merges, and every committed pin fits the peers of its region.
 
-mod checks;
+pub(super) mod checks;
 mod events;
 
-use types::{Feature, Pin, PinKind, PinTime, Region, RegionId, StoreId, WallTime};
+use std::collections::BTreeMap;
 
-use super::{serving::Serving, transact::Transaction};
+use types::{Feature, Instant, Pin, PinKind, PinTime, Region, RegionId, StoreId};
+
+use self::checks::pins_for;
+use super::{cluster::Cluster, transaction::Transaction};
 use crate::core::{
     api::{
         Result,
@@ -16,74 +22,116 @@ use crate::core::{
     state::{directory::Replacement, rows::Row},
 };
 
-impl Serving {
-    pub(super) fn pins_of(&self, id: RegionId) -> &[Pin] {
-        self.pins.get(&id).map_or(&[], Vec::as_slice)
+/// The committed pins, and the pinned leaders that do not lead.
+#[derive(Debug, Default)]
+pub(super) struct Pins {
+    rows: BTreeMap<RegionId, Vec<Pin>>,
+    displaced: BTreeMap<RegionId, Displaced>,
+}
+
+/// A pinned leader that does not lead.
+#[derive(Debug)]
+struct Displaced {
+    since: Instant,
+    /// The obstacle that an event has named.
+    why: Option<String>,
+}
+
+impl Pins {
+    /// Takes a row that was read or committed.
+    pub(super) fn set(&mut self, id: RegionId, pins: Vec<Pin>) {
+        if pins.is_empty() {
+            self.rows.remove(&id);
+        } else {
+            self.rows.insert(id, pins);
+        }
     }
 
-    /// Returns whether a region can have pins. Nothing moves the placement group by choice.
-    pub(super) fn may_pin(&self, id: RegionId) -> bool {
-        self.settings.cluster_version.has(Feature::Pins) && id != RegionId::PLACEMENT
+    /// Keeps what was observed before the rows were read again.
+    pub(super) fn resume(&mut self, earlier: Pins) {
+        self.displaced = earlier.displaced;
     }
 
-    /// Returns the pin that an operation leaves if it ends now.
-    pub(super) fn pin_of(&self, operation: &Operation) -> Option<(Pin, PinTime)> {
-        let (time, leader) = (operation.pin?, operation.goal.leader());
-        let kind = if leader.is_some() { PinKind::Leader } else { PinKind::Copies };
-        Some((self.new_pin(kind, leader, time, &operation.author), time))
+    pub(super) fn check_invariants(&self, cluster: &Cluster) {
+        for (id, pins) in &self.rows {
+            let region = cluster.directory.find_by_id(*id);
+            assert!(
+                region.is_some_and(|it| pins.iter().all(|pin| pin.fits(&it.peers))),
+                "pins fit their region"
+            );
+        }
     }
 
-    fn new_pin(&self, kind: PinKind, store_id: Option<StoreId>, time: PinTime, author: &str) -> Pin {
-        let millis = time.length().map(|length| u64::try_from(length.as_millis()).unwrap_or(u64::MAX));
-        let until = millis.map(|millis| WallTime(self.now.wall.0.saturating_add(millis)));
-        Pin { kind, store_id, until, author: author.to_owned() }
+    pub(super) fn of(&self, id: RegionId) -> &[Pin] {
+        self.rows.get(&id).map_or(&[], Vec::as_slice)
     }
 
     /// Pins or releases regions. `None`: the request waits for the commit.
-    pub(super) fn draft_pins(
+    pub(super) fn draft_request(
         &self,
+        cluster: &Cluster,
         request: &PinRegions,
         txn: &mut Transaction,
     ) -> Result<Option<LeaderAnswer>> {
         if txn.changes_stores() || request.region_ids.iter().any(|id| txn.has_order_for(*id)) {
             return Ok(None);
         }
-        self.pins_for(request)?.into_iter().for_each(|(id, pin)| self.draft_pin(id, pin, request.time, txn));
+        pins_for(cluster, request)?
+            .into_iter()
+            .for_each(|(id, pin)| self.draft_pin(cluster, id, pin, request.time, txn));
         Ok(Some(LeaderAnswer::PinRegions(())))
     }
 
-    pub(super) fn draft_pin(&self, id: RegionId, pin: Pin, time: PinTime, txn: &mut Transaction) {
+    pub(super) fn draft_pin(
+        &self,
+        cluster: &Cluster,
+        id: RegionId,
+        pin: Pin,
+        time: PinTime,
+        txn: &mut Transaction,
+    ) {
         let mut pins = self.drafted_pins(id, txn).to_vec();
         replace(&mut pins, pin, time);
-        pins.retain(|pin| self.directory.find_by_id(id).is_some_and(|region| pin.fits(&region.peers)));
-        self.draft_row(id, pins, txn);
+        pins.retain(|pin| cluster.directory.find_by_id(id).is_some_and(|region| pin.fits(&region.peers)));
+        self.draft_row(cluster, id, pins, txn);
     }
 
-    pub(super) fn expire_pins(&self, txn: &mut Transaction) {
-        for (id, pins) in &self.pins {
-            if txn.has_room() && pins.iter().any(|pin| pin.has_expired(self.now.wall)) {
-                self.draft_row(*id, self.drafted_pins(*id, txn).to_vec(), txn);
+    pub(super) fn expire(&self, cluster: &Cluster, txn: &mut Transaction) {
+        for (id, pins) in &self.rows {
+            if txn.has_room() && pins.iter().any(|pin| pin.has_expired(cluster.now.wall)) {
+                self.draft_row(cluster, *id, self.drafted_pins(*id, txn).to_vec(), txn);
             }
         }
     }
 
     /// Gives each new descriptor the pins of the region that had its first key.
-    pub(super) fn inherit_pins(&self, Replacement { removed, added }: &Replacement, txn: &mut Transaction) {
+    pub(super) fn inherit(
+        &self,
+        cluster: &Cluster,
+        replacement @ Replacement { removed, added }: &Replacement,
+        txn: &mut Transaction,
+    ) {
         let of_parent = |new: &Region| {
             let parent = removed.iter().find(|old| old.range.contains_key(&new.range.start_key))?;
-            Some((new.id, self.inherited_pins(parent, new, txn)))
+            Some((new.id, self.inherited_pins(cluster, parent, new, txn)))
         };
-        let gone = removed.iter().filter(|old| added.iter().all(|new| new.id != old.id));
+        let gone = replacement.gone();
         let rows: Vec<_> =
             added.iter().filter_map(of_parent).chain(gone.map(|old| (old.id, Vec::new()))).collect();
-        rows.into_iter().for_each(|(id, pins)| self.draft_row(id, pins, txn));
+        rows.into_iter().for_each(|(id, pins)| self.draft_row(cluster, id, pins, txn));
     }
 
-    fn inherited_pins(&self, parent: &Region, new: &Region, txn: &Transaction) -> Vec<Pin> {
+    fn inherited_pins(
+        &self,
+        cluster: &Cluster,
+        parent: &Region,
+        new: &Region,
+        txn: &Transaction,
+    ) -> Vec<Pin> {
         let mut pins = self.drafted_pins(parent.id, txn).to_vec();
         // One report may show that an operation has reached its goal, and that the region was split after that.
-        if let Some(operation) = self.operations.find_by_region(parent.id).filter(|_| new.id != parent.id)
-            && let Some((pin, time)) = self.pin_of(operation)
+        if let Some(operation) = cluster.operations.find_by_region(parent.id).filter(|_| new.id != parent.id)
+            && let Some((pin, time)) = pin_of(cluster, operation)
             && (pin.kind == PinKind::Leader
                 || new.has_stores_of(&Region { peers: operation.goal.peers().to_vec(), ..new.clone() }))
         {
@@ -97,11 +145,11 @@ impl Serving {
     }
 
     fn drafted_pins<'a>(&'a self, id: RegionId, txn: &'a Transaction) -> &'a [Pin] {
-        txn.pins.get(&id).map_or_else(|| self.pins_of(id), Vec::as_slice)
+        txn.pins.get(&id).map_or_else(|| self.of(id), Vec::as_slice)
     }
 
-    fn draft_row(&self, id: RegionId, mut pins: Vec<Pin>, txn: &mut Transaction) {
-        pins.retain(|pin| !pin.has_expired(self.now.wall));
+    fn draft_row(&self, cluster: &Cluster, id: RegionId, mut pins: Vec<Pin>, txn: &mut Transaction) {
+        pins.retain(|pin| !pin.has_expired(cluster.now.wall));
         if pins != self.drafted_pins(id, txn) {
             txn.pins.insert(id, pins.clone());
             txn.add(Row::Pins(id, pins));
@@ -117,4 +165,21 @@ fn replace(pins: &mut Vec<Pin>, new: Pin, time: PinTime) {
         Ok(at) => pins[at] = new,
         Err(at) => pins.insert(at, new),
     }
+}
+
+/// Returns whether a region can have pins. Nothing moves the placement group by choice.
+fn may_pin(cluster: &Cluster, id: RegionId) -> bool {
+    cluster.settings.cluster_version.has(Feature::Pins) && id != RegionId::PLACEMENT
+}
+
+/// Returns the pin that an operation leaves if it ends now.
+pub(super) fn pin_of(cluster: &Cluster, operation: &Operation) -> Option<(Pin, PinTime)> {
+    let (time, leader) = (operation.pin?, operation.goal.leader());
+    let kind = if leader.is_some() { PinKind::Leader } else { PinKind::Copies };
+    Some((new_pin(cluster, kind, leader, time, &operation.author), time))
+}
+
+fn new_pin(cluster: &Cluster, kind: PinKind, store_id: Option<StoreId>, time: PinTime, author: &str) -> Pin {
+    let until = time.length().map(|length| cluster.wall_after(length));
+    Pin { kind, store_id, until, author: author.to_owned() }
 }

@@ -9,19 +9,22 @@ use std::collections::BTreeMap;
 
 use types::{Digest, PeerIdentity, PeerRole, Region, StoreId, WallTime};
 
-use super::{Run, Serving, Transaction, judge::is_independent};
+use super::{Run, Scrubber, judge::is_independent};
 use crate::core::{
     api::{OperationState, operation::Operation, request::Verdict},
+    leader::transaction::Transaction,
     limits::MOVE_SCRUBS_PER_STORE_MAX,
 };
 
-impl Serving {
+impl Scrubber<'_> {
     /// Begins the comparisons for which operations wait, the oldest first.
     pub(super) fn compare_before_moves(&mut self, txn: &Transaction) {
-        let runs = &self.soft.scrubs.runs;
-        let waiting = self.operations.running().filter(|it| !runs.contains_key(&it.region_id));
+        let runs = &self.scrubs.runs;
+        let waiting = self.cluster.operations.running().filter(|it| !runs.contains_key(&it.region_id));
         let waiting: Vec<_> = waiting
-            .filter_map(|it| Some((it.id, it.region_id, it.why.is_empty(), self.awaited_comparison(it)?)))
+            .filter_map(|it| {
+                Some((it.id, it.region_id, it.why.is_empty(), self.cluster.awaited_comparison(it)?))
+            })
             .collect();
         if waiting.is_empty() {
             return;
@@ -31,7 +34,8 @@ impl Serving {
             *counts.entry(peer.store_id).or_default() += 1;
         }
         for (operation_id, region_id, is_of_operator, members) in waiting {
-            let region = self.find_region(region_id).filter(|it| self.soft.leader_store(it).is_some());
+            let region = self.cluster.find_region(region_id);
+            let region = region.filter(|it| self.cluster.reported.leader_store(it).is_some());
             let Some(region) = region else { continue };
             let store_ids: Vec<_> = region.peers.iter().map(|peer| peer.store_id).collect();
             if store_ids
@@ -46,12 +50,12 @@ impl Serving {
 
     /// Returns whether the comparison before a move is judged by these digests, although some are missing.
     pub(super) fn has_move_waited_enough(&self, run: &Run, digests: &[Digest]) -> bool {
-        let (now, copies) = (self.now.monotonic, self.copies(&run.region));
+        let (now, copies) = (self.cluster.now.monotonic, self.cluster.copies(&run.region));
         let is_expected = |peer: &PeerIdentity| {
             run.members.contains(&peer.id)
                 && is_missing(peer, digests)
                 && copies.counts(peer)
-                && !self.soft.load(peer.store_id).is_unfit
+                && !self.cluster.reported.load(peer.store_id).is_unfit
         };
         run.before_move.is_some_and(|it| now >= it.grace_until)
             && !digests.is_empty()
@@ -62,7 +66,7 @@ impl Serving {
     /// Returns whether equal digests prove anything without the missing ones. Replicas that were copied from one another do not,
     /// but a copy of a missing replica stands in for it.
     fn is_conclusive(&self, region: &Region, digests: &[Digest]) -> bool {
-        let before = self.verified_of(region.id);
+        let before = self.cluster.verified_of(region.id);
         let counts = |digest: &&Digest| {
             let source = digest.copied_from.and_then(|id| region.find_peer_on(id));
             is_independent(digest, before) || source.is_some_and(|peer| is_missing(&peer, digests))
@@ -79,8 +83,8 @@ impl Serving {
         txn: &mut Transaction,
     ) {
         let region_id = run.region.id;
-        let Some(operation) = self.operations.find_by_region(region_id) else { return };
-        if self.awaited_comparison(operation).is_none() {
+        let Some(operation) = self.cluster.operations.find_by_region(region_id) else { return };
+        if self.cluster.awaited_comparison(operation).is_none() {
             return;
         }
         let reason = if !are_equal {
@@ -94,11 +98,11 @@ impl Serving {
                  replica with `sheaf region remove-peer {region_id} --on {id}`"
             )
         } else {
-            self.soft.scrubs.cleared_moves.insert(operation.id);
-            return self.push_goals(&[region_id]);
+            self.cluster.reported.cleared_moves.insert(operation.id);
+            return self.cluster.push_goals(&[region_id], self.outbox);
         };
         tracing::warn!(region = region_id.0, "region {region_id} does not move: {reason}");
-        self.draft_end(operation, OperationState::Failed, reason.clone(), txn);
+        self.cluster.draft_end(operation, OperationState::Failed, reason.clone(), txn);
         if are_equal {
             // A drain tries again at once, so an operator's own comparison would never begin.
             self.tell(region_id, WallTime(u64::MAX), Verdict::Unknown, reason);

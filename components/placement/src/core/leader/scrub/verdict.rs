@@ -4,21 +4,22 @@ use telemetry::names;
 use types::{Digest, Feature, PeerId, Region, RegionId, StoreId, WallTime};
 
 use super::{
-    Run, Serving, Transaction,
+    Run, Scrubber,
     judge::{Judgement, is_independent, judge},
 };
 use crate::core::{
-    api::request::Verdict,
+    api::{operation::name_stores, request::Verdict},
+    leader::transaction::Transaction,
     state::rows::{Row, Verified},
 };
 
-impl Serving {
+impl Scrubber<'_> {
     /// Returns whether a comparison has ended.
     pub(super) fn end_run(&mut self, run: &Run, txn: &mut Transaction) -> bool {
         let Run { region, members, command, deadline, digests, .. } = run;
-        if self.find_region(region.id) != Some(region) {
+        if self.cluster.find_region(region.id) != Some(region) {
             // An urgent comparison is repeated.
-            self.soft.scrubs.wanted.extend(command.is_urgent.then_some(region.id));
+            self.scrubs.wanted.extend(command.is_urgent.then_some(region.id));
             return true;
         }
         let digests: Vec<Digest> = digests.values().copied().collect();
@@ -28,19 +29,19 @@ impl Serving {
             .unwrap_or_default();
         let mut peers = region.peers.iter().filter(|peer| members.contains(&peer.id));
         let missing = peers.find(|peer| most.iter().all(|digest| digest.peer_id != peer.id));
-        let has_damaged = members.iter().any(|id| self.soft.scrubs.is_damaged(region.id, *id));
+        let has_damaged = members.iter().any(|id| self.cluster.reported.damage.contains(region.id, *id));
         let (verdict, text) = match (self.verdict_on_damage(region).filter(|_| has_damaged), missing) {
             (Some(damaged), _) => damaged,
             (None, Some(_)) if self.has_move_waited_enough(run, most) => self.compare(run, most, txn),
-            (None, Some(_)) if self.now.monotonic < *deadline => return false,
+            (None, Some(_)) if self.cluster.now.monotonic < *deadline => return false,
             // A store that cannot send a digest must not keep the others from proving their copies.
             (None, Some(_)) if members.len() < region.peers.len() && !most.is_empty() => {
                 self.compare(run, most, txn)
             }
             (None, Some(peer)) => {
                 // A dispute stays open until it has been compared.
-                let is_disputed = self.verified_of(region.id).is_disputed;
-                self.soft.scrubs.wanted.extend(is_disputed.then_some(region.id));
+                let is_disputed = self.cluster.verified_of(region.id).is_disputed;
+                self.scrubs.wanted.extend(is_disputed.then_some(region.id));
                 (Verdict::Unknown, format!("store {} has sent no digest in time", peer.store_id))
             }
             (None, None) => self.compare(run, most, txn),
@@ -60,9 +61,12 @@ impl Serving {
         digests: &[Digest],
         txn: &mut Transaction,
     ) -> Judgement {
-        let (before, scrubs) = (self.verified_of(region.id), &mut self.soft.scrubs);
+        let (before, scrubs) = (self.cluster.verified_of(region.id), &mut self.scrubs);
         // A conviction has decided the dispute, if the wrong copy is out of the way.
-        let is_decided = scrubs.convicted.get(&region.id).is_some_and(|id| scrubs.is_damaged(region.id, *id));
+        let is_decided = scrubs
+            .convicted
+            .get(&region.id)
+            .is_some_and(|id| self.cluster.reported.damage.contains(region.id, *id));
         let judgement =
             judge(region, digests, Verified { is_disputed: before.is_disputed && !is_decided, ..before });
         let row = if judgement == Judgement::Equal {
@@ -72,8 +76,8 @@ impl Serving {
             Verified { at, ..Verified::default() }
         } else {
             scrubs.disputes.insert(region.id, (region.epoch, members.clone()));
-            let is_first =
-                before.disputed_at == WallTime(0) && self.settings.cluster_version.has(Feature::Healing);
+            let is_first = before.disputed_at == WallTime(0)
+                && self.cluster.settings.cluster_version.has(Feature::Healing);
             Verified {
                 is_disputed: true,
                 disputed_at: if is_first { command.began } else { before.disputed_at },
@@ -92,10 +96,9 @@ impl Serving {
         let stores = |ids: &[PeerId]| {
             let mut ids: Vec<_> = ids.iter().filter_map(|id| Some(region.find_peer(*id)?.store_id)).collect();
             ids.sort_unstable();
-            let ids: Vec<_> = ids.iter().map(StoreId::to_string).collect();
-            format!("store{} {}", if ids.len() == 1 { "" } else { "s" }, ids.join(", "))
+            name_stores(ids.iter().map(StoreId::to_string).collect())
         };
-        let (scrubs, id) = (&mut self.soft.scrubs, region.id.0);
+        let (scrubs, id) = (&mut self.scrubs, region.id.0);
         let suspect = scrubs.suspects.remove(&region.id);
         let (verdict, text) = match judgement {
             Judgement::Equal if digests.len() < region.peers.len() => {
@@ -140,7 +143,7 @@ impl Serving {
             }
         };
         let text = match verdict == Verdict::Disputed {
-            true => text + &describe_sources(region, digests, self.verified_of(region.id)),
+            true => text + &describe_sources(region, digests, self.cluster.verified_of(region.id)),
             false => text,
         };
         tracing::warn!(region = id, "region {id} is corrupt: {text}");
@@ -149,10 +152,10 @@ impl Serving {
 
     /// Returns the verdict on a region with a peer that its store has reported.
     pub(super) fn verdict_on_damage(&self, region: &Region) -> Option<(Verdict, String)> {
-        let store_id = *self.soft.scrubs.damaged_stores(region).first()?;
-        let is_undecided =
-            self.verified_of(region.id).is_disputed && !self.soft.scrubs.convicted.contains_key(&region.id);
-        Some(match self.may_quarantine(region, store_id) && !is_undecided {
+        let store_id = *self.cluster.reported.damage.stores_of(region).first()?;
+        let is_undecided = self.cluster.verified_of(region.id).is_disputed
+            && !self.scrubs.convicted.contains_key(&region.id);
+        Some(match self.cluster.may_quarantine(region, store_id) && !is_undecided {
             true => (
                 Verdict::Damaged,
                 format!("its replica on store {store_id} is corrupt, and is being replaced"),
@@ -166,7 +169,7 @@ impl Serving {
 
     /// Gives an operator the verdict of a comparison, if that began late enough.
     pub(super) fn tell(&mut self, region_id: RegionId, began: WallTime, verdict: Verdict, text: String) {
-        if let Some((_, answer)) = self.soft.scrubs.asked.get_mut(&region_id)
+        if let Some((_, answer)) = self.scrubs.asked.get_mut(&region_id)
             && answer.verdict == Verdict::Pending
             && answer.since <= began
         {

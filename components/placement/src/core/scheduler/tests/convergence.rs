@@ -22,7 +22,7 @@ struct Cluster {
 impl Cluster {
     /// Returns a cluster whose stores 1 to 3 have a peer of every region. Store 1 leads all, and the others are empty.
     fn with_empty_stores(region_count: u64, store_count: u64) -> Cluster {
-        let live = StoreSummary { is_live: true, ..StoreSummary::default() };
+        let live = StoreSummary::default();
         let regions: Vec<Region> =
             (0..region_count).map(|at| region(&format!("{}: 1 2 3", 10 + at))).collect();
         Cluster {
@@ -89,7 +89,7 @@ impl Cluster {
             let new = ids.iter().filter(|id| region.find_peer_on(**id).is_none());
             new.for_each(|id| *arriving.entry(*id).or_insert(0) += 1);
             let old = region.peers.iter().map(|peer| peer.store_id);
-            let up = old.filter(|id| self.stores[id].state == StoreState::Up && !ids.contains(id));
+            let up = old.filter(|id| !self.stores[id].is_leaving() && !ids.contains(id));
             up.for_each(|id| *leaving.entry(id).or_insert(0) += 1);
         }
         assert!(arriving.values().all(|count| *count <= OPERATIONS_PER_TARGET_MAX), "{arriving:?}");
@@ -146,7 +146,7 @@ impl Cluster {
     /// is allowed.
     fn spread(&mut self) -> (usize, usize, u64, u64) {
         self.count();
-        let up = || self.stores.values().filter(|store| store.is_live && store.state == StoreState::Up);
+        let up = || self.stores.values().filter(|store| store.is_up());
         fn apart<T: Ord + Copy + std::ops::Sub<Output = T>>(of: impl Iterator<Item = T> + Clone) -> T {
             of.clone().max().unwrap() - of.min().unwrap()
         }
@@ -205,11 +205,11 @@ fn an_empty_store_gets_its_share_and_then_nothing_moves() {
 fn a_store_that_drains_loses_everything_and_one_that_is_used_again_gets_its_share() {
     let mut cluster = Cluster::with_empty_stores(100, 4);
     cluster.settle();
-    cluster.stores.get_mut(&StoreId(2)).unwrap().state = StoreState::Draining;
+    cluster.stores.get_mut(&StoreId(2)).unwrap().eligibility = Eligibility::Draining { is_live: true };
     cluster.settle();
     assert_eq!(cluster.counts(|store| store.peer_count), [100, 0, 100, 100]);
     assert_eq!(cluster.counts(|store| store.leader_count)[1], 0);
-    cluster.stores.get_mut(&StoreId(2)).unwrap().state = StoreState::Up;
+    cluster.stores.get_mut(&StoreId(2)).unwrap().eligibility = Eligibility::Open;
     cluster.settle();
     assert_eq!(cluster.counts(|store| store.peer_count), [75; 4]);
 }
@@ -219,7 +219,7 @@ fn a_store_that_drains_loses_everything_and_one_that_is_used_again_gets_its_shar
 fn a_retired_store_is_replaced() {
     let mut cluster = Cluster::with_empty_stores(100, 4);
     let gone = cluster.stores.get_mut(&StoreId(3)).unwrap();
-    (gone.state, gone.is_live) = (StoreState::Removed, false);
+    gone.eligibility = Eligibility::Removed { is_live: false };
     cluster.settle();
     assert_eq!(cluster.counts(|store| store.peer_count), [100, 100, 0, 100]);
 }
@@ -273,29 +273,33 @@ fn whatever_happens_the_cluster_comes_to_rest() {
         let store_count = 4 + draw.below(5);
         let region_count = 40 + draw.below(200);
         let mut cluster = Cluster::with_empty_stores(region_count, store_count);
+        let (mut draining, mut full) = (None, BTreeSet::new());
         for round in 0..6 {
             match draw.below(5) {
                 0 => cluster.sizes = cluster.regions.iter().map(|region| (region.id, draw.size())).collect(),
                 1 => cluster.sizes.values_mut().for_each(|size| *size = *size * (75 + draw.below(50)) / 100),
                 2 => {
                     let id = StoreId(cluster.stores.len() as u64 + 1);
-                    let live = StoreSummary { is_live: true, ..StoreSummary::default() };
+                    let live = StoreSummary::default();
                     cluster.stores.insert(id, live);
                 }
-                3 => {
-                    cluster.stores.values_mut().for_each(|store| store.state = StoreState::Up);
-                    let id = StoreId(1 + draw.below(cluster.stores.len() as u64));
-                    cluster.stores.get_mut(&id).unwrap().state = StoreState::Draining;
-                }
+                3 => draining = Some(StoreId(1 + draw.below(cluster.stores.len() as u64))),
                 _ => {
                     let id = StoreId(1 + draw.below(cluster.stores.len() as u64));
-                    let store = cluster.stores.get_mut(&id).unwrap();
-                    store.is_full ^= true;
+                    if !full.remove(&id) {
+                        full.insert(id);
+                    }
                 }
             }
+            for (id, store) in &mut cluster.stores {
+                store.eligibility = match () {
+                    () if draining == Some(*id) => Eligibility::Draining { is_live: true },
+                    () if full.contains(id) => Eligibility::Full,
+                    () => Eligibility::Open,
+                };
+            }
             cluster.settle();
-            let is_any_full = cluster.stores.values().any(|store| store.is_full);
-            if !is_any_full {
+            if full.is_empty() {
                 cluster.check_balance(&format!("seed {seed}, round {round}"));
             }
         }

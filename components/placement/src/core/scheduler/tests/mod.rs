@@ -207,7 +207,7 @@ fn summary_of<'a>(
     sizes: &BTreeMap<RegionId, u64>,
     cold: &[RegionId],
 ) -> RegionSummary<'a> {
-    let is_live = |id: &StoreId| stores.get(id).is_some_and(|store| store.is_live);
+    let is_live = |id: &StoreId| stores.get(id).is_some_and(|store| store.is_live());
     let down = region.peers.iter().find(|peer| !is_live(&peer.store_id));
     RegionSummary {
         region,
@@ -227,19 +227,20 @@ fn store(word: &str) -> (StoreId, StoreSummary) {
     };
     let id = word.trim_end_matches(|flag: char| !flag.is_ascii_digit());
     let has = |flag: char| word.contains(flag);
-    let state = match () {
-        () if has('d') => StoreState::Draining,
-        () if has('x') => StoreState::Removed,
-        () => StoreState::Up,
+    let is_live = !has('!') && !has('?') && !has('x');
+    let eligibility = match () {
+        () if has('d') => Eligibility::Draining { is_live },
+        () if has('x') => Eligibility::Removed { is_live },
+        () if has('?') => Eligibility::Lost,
+        () if has('!') => Eligibility::Silent,
+        () if has('f') => Eligibility::Full,
+        () => Eligibility::Open,
     };
     let summary = StoreSummary {
-        is_live: !has('!') && !has('?') && !has('x'),
         is_suspected: has('s'),
-        is_full: has('f'),
         is_unfit: has('u'),
-        is_lost: has('?'),
         is_provisional: has('p'),
-        state,
+        eligibility,
         peer_count,
         ..StoreSummary::default()
     };

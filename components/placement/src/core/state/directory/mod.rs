@@ -33,6 +33,13 @@ pub(crate) struct Replacement {
     pub added: Vec<Region>,
 }
 
+impl Replacement {
+    /// Returns the regions that have no row afterwards.
+    pub(crate) fn gone(&self) -> impl Iterator<Item = &Region> {
+        self.removed.iter().filter(|old| self.added.iter().all(|new| new.id != old.id))
+    }
+}
+
 /// The result of offering a descriptor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Offer {

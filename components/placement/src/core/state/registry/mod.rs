@@ -1,4 +1,8 @@
 //! The stores of the cluster, with the rules for their ids and addresses.
+//!
+//! An address does not identify a store: a process may start there with an empty disk, and the old disk may return later.
+//! So a new data directory gets a new id, and takes an address only from a store that is not live there. An address has one
+//! holder, no id is used twice, and no registration retires an id.
 
 use std::collections::BTreeMap;
 
