@@ -10,7 +10,7 @@ use types::{KeyRange, RangeMap, Region, RegionId};
 
 /// The region directory of a store.
 #[derive(Default)]
-pub(crate) struct Meta {
+pub(crate) struct RegionDirectory {
     ranges: RwLock<Ranges>,
 }
 
@@ -25,7 +25,7 @@ struct Ranges {
     changing: BTreeSet<RegionId>,
 }
 
-impl Meta {
+impl RegionDirectory {
     /// Returns the region that covers `key`.
     pub(crate) fn find(&self, key: &[u8]) -> Option<RegionId> {
         self.ranges.read().held.find(key).map(|region| region.id)
@@ -164,15 +164,15 @@ mod tests {
         })
     }
 
-    fn meta(regions: &[(u64, &'static str, &'static str)]) -> Meta {
-        let meta = Meta::default();
-        regions.iter().for_each(|(id, start_key, end_key)| meta.set(&region(*id, start_key, end_key)));
-        meta
+    fn directory(regions: &[(u64, &'static str, &'static str)]) -> RegionDirectory {
+        let directory = RegionDirectory::default();
+        regions.iter().for_each(|(id, start_key, end_key)| directory.set(&region(*id, start_key, end_key)));
+        directory
     }
 
     #[test]
     fn a_key_is_found_in_its_region_or_in_none() {
-        let meta = meta(&[(2, "", "b"), (3, "c", "e"), (4, "e", "")]);
+        let directory = directory(&[(2, "", "b"), (3, "c", "e"), (4, "e", "")]);
         for (key, expected) in [
             ("", Some(2)),
             ("a", Some(2)),
@@ -182,64 +182,64 @@ mod tests {
             ("e", Some(4)),
             ("z", Some(4)),
         ] {
-            assert_eq!(meta.find(key.as_bytes()), expected.map(RegionId), "{key}");
+            assert_eq!(directory.find(key.as_bytes()), expected.map(RegionId), "{key}");
         }
     }
 
     #[test]
     fn a_region_that_shrinks_or_moves_leaves_nothing_behind() {
-        let meta = meta(&[(2, "", "")]);
-        meta.set(&region(2, "", "m"));
-        assert_eq!(meta.find(b"m"), None);
-        meta.set(&region(3, "m", ""));
-        meta.set(&region(2, "b", "c"));
+        let directory = directory(&[(2, "", "")]);
+        directory.set(&region(2, "", "m"));
+        assert_eq!(directory.find(b"m"), None);
+        directory.set(&region(3, "m", ""));
+        directory.set(&region(2, "b", "c"));
         assert_eq!(
-            (meta.find(b"a"), meta.find(b"b"), meta.find(b"z")),
+            (directory.find(b"a"), directory.find(b"b"), directory.find(b"z")),
             (None, Some(RegionId(2)), Some(RegionId(3)))
         );
     }
 
     #[test]
     fn the_placement_group_holds_no_keys() {
-        let meta = meta(&[(1, "", ""), (2, "", "")]);
-        assert_eq!(meta.find(b"a"), Some(RegionId::FIRST));
+        let directory = directory(&[(1, "", ""), (2, "", "")]);
+        assert_eq!(directory.find(b"a"), Some(RegionId::FIRST));
     }
 
     #[test]
     fn keys_that_are_reserved_are_nobody_elses() {
-        let meta = meta(&[(2, "", "m")]);
-        assert!(meta.reserve(&region(3, "c", "")).is_none(), "region 2 holds some of them");
-        assert!(meta.reserve(&region(3, "m", "")).is_some());
-        assert!(meta.reserve(&region(4, "x", "z")).is_none());
-        assert_eq!(meta.find_overlap(&KeyRange::new("x", ""), RegionId(4)), Some(RegionId(3)));
-        meta.release(RegionId(3));
-        assert!(meta.reserve(&region(4, "x", "z")).is_some());
-        meta.set(&region(4, "s", "t"));
-        assert!(meta.reserve(&region(5, "y", "")).is_none(), "a change that came first frees nothing");
-        meta.set(&region(4, "x", "z"));
-        meta.release(RegionId(4));
-        assert!(meta.reserve(&region(5, "z", "")).is_some());
-        assert_eq!(meta.find(b"y"), Some(RegionId(4)));
+        let directory = directory(&[(2, "", "m")]);
+        assert!(directory.reserve(&region(3, "c", "")).is_none(), "region 2 holds some of them");
+        assert!(directory.reserve(&region(3, "m", "")).is_some());
+        assert!(directory.reserve(&region(4, "x", "z")).is_none());
+        assert_eq!(directory.find_overlap(&KeyRange::new("x", ""), RegionId(4)), Some(RegionId(3)));
+        directory.release(RegionId(3));
+        assert!(directory.reserve(&region(4, "x", "z")).is_some());
+        directory.set(&region(4, "s", "t"));
+        assert!(directory.reserve(&region(5, "y", "")).is_none(), "a change that came first frees nothing");
+        directory.set(&region(4, "x", "z"));
+        directory.release(RegionId(4));
+        assert!(directory.reserve(&region(5, "z", "")).is_some());
+        assert_eq!(directory.find(b"y"), Some(RegionId(4)));
     }
 
     /// Without data of its own a peer needs nothing of the others, but their peers may still need each other.
     #[test]
     fn a_newer_region_with_data_here_ends_those_that_it_has_absorbed() {
-        let meta = meta(&[(2, "a", "m"), (3, "m", "t"), (4, "t", "")]);
+        let directory = directory(&[(2, "a", "m"), (3, "m", "t"), (4, "t", "")]);
         let mut later = Region::clone(&region(2, "a", "s"));
-        assert!(meta.reserve(&later).is_none(), "region 3 has the same version");
+        assert!(directory.reserve(&later).is_none(), "region 3 has the same version");
         later.epoch.version += 1;
         let ids = |regions: Vec<Arc<Region>>| regions.iter().map(|region| region.id.0).collect::<Vec<_>>();
-        assert_eq!(meta.reserve(&later).map(ids), Some(vec![3]));
-        assert!(!meta.begin_change(RegionId(3)), "it is about to end");
-        assert!(meta.begin_change(RegionId(4)));
+        assert_eq!(directory.reserve(&later).map(ids), Some(vec![3]));
+        assert!(!directory.begin_change(RegionId(3)), "it is about to end");
+        assert!(directory.begin_change(RegionId(4)));
         let later = Region { id: RegionId(5), ..later };
-        assert!(meta.reserve(&later).is_none(), "region 5 has no data here");
+        assert!(directory.reserve(&later).is_none(), "region 5 has no data here");
     }
 
     #[test]
     #[should_panic(expected = "both hold keys")]
     fn two_regions_do_not_hold_one_key() {
-        meta(&[(2, "", "c"), (3, "b", "d")]);
+        directory(&[(2, "", "c"), (3, "b", "d")]);
     }
 }

@@ -21,7 +21,7 @@
 //!
 //! Start reading at `round/mod.rs`, then `peer/ready.rs`, `log_writer.rs`, `apply/mod.rs`, `read/mod.rs`. These know
 //! no operation on regions by name: splits, changes of peers, snapshots and the end of peers are in `operation/`.
-//! `round/support/` makes idle regions free. `txn/mod.rs` lists all that transactions need beside the log.
+//! `lease/` makes idle regions free. `txn/mod.rs` lists all that transactions need beside the log.
 //!
 //! # Layers
 //!
@@ -31,18 +31,24 @@
 //! | --- | --- |
 //! | start | `open` |
 //! | background jobs | `job` |
-//! | operations on regions | `operation`, `past` |
-//! | workers and handle | `round`, `apply`, `read`, `log_writer`, `liveness`, `handle` |
+//! | raft worker | `round` |
+//! | liveness worker and hand-over | `health` |
 //! | one peer | `peer` |
-//! | all that actors share | `shared`, `router`, `mail` |
-//! | its parts | `view`, `directory`, `health`, `disk`, `txn`, `cut`, `admission`, and the other modules |
+//! | mechanisms that act on peers | `operation`, `lease`, `compat` |
+//! | their view of a peer | `replica` |
+//! | other workers and handle | `apply`, `read`, `log_writer`, `handle`, `past` |
+//! | all that actors share | `isolate`, `shared`, `router`, `mail` |
+//! | its parts | `view`, `directory`, `condition`, `disk`, `txn`, `cut`, `admission`, and the other modules |
 //! | vocabulary | `ports`, `message`, `request`, `ledger`, `error`, `config`, `limits` |
 //!
-//! Calls also go up to `operation`: it adds methods to peers, appliers and workers, and their rounds call these at fixed points.
+//! Only `peer/` has methods of `Peer`, and only `round/` has methods of `RaftWorker`. One kind of call goes up: `operation` adds
+//! its effects to appliers and apply workers as methods, which their round calls at fixed points.
 
 mod admission;
 mod apply;
 mod background;
+mod compat;
+mod condition;
 mod config;
 mod cut;
 mod directory;
@@ -50,11 +56,11 @@ mod disk;
 mod error;
 mod handle;
 mod health;
+mod isolate;
 mod job;
 mod lease;
 mod ledger;
 mod limits;
-mod liveness;
 mod load;
 mod log_writer;
 mod mail;
@@ -67,6 +73,7 @@ mod past;
 mod peer;
 mod ports;
 mod read;
+mod replica;
 mod request;
 mod round;
 mod router;
@@ -78,6 +85,12 @@ mod txn;
 mod view;
 
 pub use admission::policy::is_light_client;
+pub use condition::{
+    damage::Fatal,
+    fitness::{LeaderPreference, Reason, Unfitness},
+    own::{LaneDelay, StoreCondition},
+    witness::accept_lost_writes,
+};
 pub use config::Config;
 pub use disk::{
     bootstrap,
@@ -88,12 +101,6 @@ pub use disk::{
 pub use engine::StoreIdent;
 pub use error::{Error, OpenError, Result};
 pub use handle::{Store, time::ClockLeads};
-pub use health::{
-    damage::Fatal,
-    fitness::{LeaderPreference, Reason, Unfitness},
-    own::{LaneDelay, StoreCondition},
-    witness::accept_lost_writes,
-};
 pub use ledger::{Account, Ledger, Reservation};
 pub use load::{LoadMeter, RegionLoad};
 pub use mail::Unreachable;

@@ -23,18 +23,18 @@ pub(crate) const QUEUE_SLOW_AFTER: Duration = Duration::from_millis(100);
 pub(crate) const APPLY_SLOW_AFTER: Duration = Duration::from_millis(300);
 
 /// The most pending requests of a light client. A client with 50 requests a second stays below it even if each takes a second,
-/// and it takes 64 such clients to fill one turn of a region.
+/// and it takes 64 such clients to fill one batch of a region.
 pub(crate) const LIGHT_PENDING_MAX: usize = 64;
 
 /// Bytes of writes that a region proposes at one time: a disk writes them, and a store applies them, in tens of
 /// milliseconds ...
-pub(crate) const TURN_BYTES_MAX: usize = 4 << 20;
+pub(crate) const BATCH_BYTES_MAX: usize = 4 << 20;
 
 /// ... and their number, where they are small.
-pub(crate) const TURN_WRITES_MAX: usize = 4_096;
+pub(crate) const BATCH_WRITES_MAX: usize = 4_096;
 
-/// The most bytes of a small write. As many of them as a turn may have fit into its bytes.
-pub(crate) const SMALL_WRITE_BYTES_MAX: usize = TURN_BYTES_MAX / TURN_WRITES_MAX;
+/// The most bytes of a small write. As many of them as a batch may have fit into its bytes.
+pub(crate) const SMALL_WRITE_BYTES_MAX: usize = BATCH_BYTES_MAX / BATCH_WRITES_MAX;
 
 /// The interval at which a leader that is awake checks whether its report to placement has changed.
 pub(crate) const REPORT_LOOK_INTERVAL: Duration = Duration::from_secs(1);

@@ -1,4 +1,8 @@
 //! Group commit across regions and workers: one write and one fsync for everything that is queued.
+//!
+//! An fsync takes about as long for one entry as for hundreds. So one actor writes all logs, and the batches that arrive
+//! during one fsync share the next, while the raft workers go on. No vote, acknowledgement or completion leaves before its
+//! batch is written, and synced if it asks for that. A failed write ends the store.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -7,8 +11,8 @@ use engine::{LogBatch, LogEngine};
 use types::{Instant, RegionId};
 
 use crate::{
+    condition::{damage::Damage, own::OwnHealth, witness::Witnesses},
     disk::version::ActiveVersion,
-    health::{damage::Damage, own::OwnHealth, witness::Witnesses},
     mail::{LogTask, RaftMail},
     outbox::Outbox,
     ports::Transport,

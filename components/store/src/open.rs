@@ -16,32 +16,34 @@ use types::{PeerId, PeerIdentity, PeerRole, RegionId};
 use crate::{
     apply::ApplyWorker,
     background::Background,
+    condition::{
+        damage::{Damage, Fatal},
+        fence::Fence,
+        own::OwnHealth,
+    },
     config::Config,
-    directory::Meta,
+    directory::RegionDirectory,
     disk::{
         codec::{ApplyState, RegionRow},
         version::ActiveVersion,
     },
     error::OpenError,
     handle::Store,
-    health::{
-        damage::{Damage, Fatal},
-        fence::Fence,
-        own::OwnHealth,
-    },
+    health::Liveness,
     job::{collector::Collector, expiry::Remover, scrub::Scrubber, sizer::Sizer, upkeep::Upkeep},
     ledger::Ledger,
-    liveness::Liveness,
     log_writer::LogWriter,
     mail::ApplyMail,
     merge_part::MergePart,
     message::SyncMark,
     operation::{
-        Trash, delete_stray_files, ending_peers, last_sequence, quarantine, replay, snapshot::SnapshotWorker,
+        self, Trash, delete_stray_files, ending_peers, last_sequence, quarantine, replay,
+        snapshot::SnapshotWorker,
     },
-    peer::{Peer, PeerStart, behaviour, options},
+    peer::Peer,
     ports::{PlacementClient, Transport},
     read::{DiskReader, ReadWorker},
+    replica::{PeerStart, Replica, behaviour, options},
     round::{RaftWorker, saved_disputes},
     router::{DiskReaders, Router},
     session_life::SessionLife,
@@ -104,7 +106,7 @@ impl Store {
 /// Lets the peers wait for the stores with which they share a region.
 fn await_witnesses(shared: &Shared, peers: &[Peer]) -> Result<(), OpenError> {
     let members =
-        peers.iter().filter_map(|peer| peer.group.configurations().last()).flat_map(|(_, it)| &it.peers);
+        peers.iter().filter_map(|peer| peer.group().configurations().last()).flat_map(|(_, it)| &it.peers);
     let mut awaited: BTreeSet<_> = members.map(|peer| peer.store_id).collect();
     awaited.retain(|id| {
         shared.witnesses.if_active(shared.version.get()).is_some()
@@ -163,7 +165,7 @@ fn share(
         clock: ports.clock,
         router,
         views: Arc::new(Views::default()),
-        meta: Arc::new(Meta::default()),
+        directory: Arc::new(RegionDirectory::default()),
         ledger,
         health,
         stages: Arc::default(),
@@ -223,7 +225,7 @@ fn load_peer(shared: &Shared, region_id: RegionId, mut state: RaftState) -> Resu
     });
     shared.views.insert(region_id, Arc::clone(&view));
     if let Some(region) = &region {
-        shared.meta.set(region);
+        shared.directory.set(region);
         shared.router.send_apply(region_id, ApplyMail::Open(region_id));
     }
     let now = shared.clock.monotonic();
@@ -249,7 +251,7 @@ fn load_peer(shared: &Shared, region_id: RegionId, mut state: RaftState) -> Resu
             last_command: last_split.flatten().map(|split| split.change_id),
         },
     );
-    peer.resume_merge(now);
+    operation::resume_merge(&mut peer, now);
     Ok(peer)
 }
 
@@ -285,22 +287,19 @@ fn make_actors(
     let mut actors: Vec<Box<dyn Runnable>> = Vec::new();
     let mut groups: Vec<Vec<Peer>> = router.raft.iter().map(|_| Vec::new()).collect();
     for peer in peers {
-        groups[router.raft_at(peer.region_id)].push(peer);
+        groups[router.raft_at(peer.region_id())].push(peer);
     }
     for (at, (mailbox, peers)) in router.raft.iter().zip(groups).enumerate() {
         let mut worker = RaftWorker::new(at, Arc::clone(shared), Arc::clone(transport), peers);
-        for (region_id, peer_id) in endings.iter().filter(|(id, _)| router.raft_at(**id) == at) {
-            worker.resume_end(*region_id, *peer_id);
-        }
-        disputes.iter().filter(|id| router.raft_at(**id) == at).for_each(|id| worker.note_dispute(*id));
+        worker.resume(endings, disputes);
         actors.push(Box::new(Actor::new(format!("raft-{at}"), Arc::clone(mailbox), worker)));
     }
     for (at, mailbox) in router.apply.iter().enumerate() {
-        let worker = ApplyWorker::new(at, Arc::clone(shared));
+        let worker = ApplyWorker::new(at, shared);
         actors.push(Box::new(Actor::new(format!("apply-{at}"), Arc::clone(mailbox), worker)));
     }
     for (at, mailbox) in router.read.iter().enumerate() {
-        let worker = ReadWorker::new(at, Arc::clone(shared));
+        let worker = ReadWorker::new(at, shared);
         actors.push(Box::new(Actor::new(format!("read-{at}"), Arc::clone(mailbox), worker)));
     }
     let log_writer = LogWriter::new(shared, Arc::clone(transport));
@@ -319,7 +318,7 @@ fn make_actors(
     let scrubber = Scrubber::new(shared);
     actors.push(Box::new(Actor::new("scrubber", Arc::clone(&router.scrubber), scrubber)));
     for (at, mailbox) in router.disk_readers.mailboxes.iter().enumerate() {
-        let reader = DiskReader::new(Arc::clone(shared), at);
+        let reader = DiskReader::new(shared, at);
         actors.push(Box::new(Actor::new(format!("disk-read-{at}"), Arc::clone(mailbox), reader)));
     }
     actors

@@ -1,6 +1,7 @@
 //! The parts that the handle and the actors of one store share: engines, ports, views and the sequence of records.
 //!
-//! The transport is not among them, because it refers to the handle. A background job keeps only its own [`parts`].
+//! The transport is not among them, because it refers to the handle. The handle and the raft workers use most of them.
+//! Every other actor keeps only its own [`parts`].
 
 use std::sync::{
     Arc,
@@ -14,11 +15,11 @@ use types::Instant;
 
 use crate::{
     background::Background,
+    condition::{damage::Damage, fence::Fence, own::OwnHealth, witness::Witnesses},
     config::Config,
     cut::{Hold, Pins},
-    directory::Meta,
+    directory::RegionDirectory,
     disk::{reclaim::Reclaiming, version::ActiveVersion},
-    health::{damage::Damage, fence::Fence, own::OwnHealth, witness::Witnesses},
     ledger::Ledger,
     load::Loads,
     message::SupportEpoch,
@@ -40,7 +41,7 @@ pub(crate) struct Shared {
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) router: Arc<Router>,
     pub(crate) views: Arc<Views>,
-    pub(crate) meta: Arc<Meta>,
+    pub(crate) directory: Arc<RegionDirectory>,
     pub(crate) ledger: Arc<Ledger>,
     pub(crate) health: Arc<OwnHealth>,
     pub(crate) stages: Arc<Stages>,
@@ -61,11 +62,11 @@ pub(crate) struct Shared {
     pub(crate) last_record: AtomicU64,
 }
 
-/// Declares `Parts`, the fields of [`Shared`] that one job uses. The job can reach no others.
+/// Declares `Parts`, the fields of [`Shared`] that one actor uses. The actor can reach no others.
 macro_rules! parts {
     ($($name:ident: $part:ty,)+) => {
-        struct Parts {
-            $($name: std::sync::Arc<$part>,)+
+        pub(crate) struct Parts {
+            $(pub(crate) $name: std::sync::Arc<$part>,)+
         }
 
         impl Parts {

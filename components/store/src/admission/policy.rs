@@ -4,13 +4,13 @@
 //! soon get a refusal:
 //!
 //! - *Requests wait before they are begun.* A write in the log has to be carried out, however late. So a queue gives out one
-//!   *turn* at a time, and none while the requests under way are many or old.
+//!   *batch* at a time, and none while the requests under way are many or old.
 //! - *No request waits for long.* After [`QUEUE_TIME_MAX`] it is refused. That is safe, for nothing has happened.
 //! - *The newest go first once the queue is slow.* If the oldest went first, each request would be begun just before its time
 //!   is up. Requests that wait at the same time are concurrent, so any order of them is linearizable.
-//! - *A slow queue holds one turn.* Then it is *overloaded*, and new requests are refused at once. With the newest first, the
+//! - *A slow queue holds one batch.* Then it is *overloaded*, and new requests are refused at once. With the newest first, the
 //!   oldest would wait in vain, and a late refusal costs time that others need.
-//! - *Small requests pass large ones.* They hardly lengthen a turn, so a client with large values shuts out no other.
+//! - *Small requests pass large ones.* They hardly lengthen a batch, so a client with large values shuts out no other.
 //! - *Small requests of light clients pass an overload.* A client with a few pending requests would else compete with
 //!   thousands for each free place, and lose for seconds.
 //! - *The placement group is exempt.* The cluster needs it most when it is overloaded.
@@ -23,8 +23,8 @@ use std::time::Duration;
 use types::{Instant, RegionId};
 
 use crate::limits::{
-    APPLY_SLOW_AFTER, LIGHT_PENDING_MAX, QUEUE_SLOW_AFTER, QUEUE_TIME_MAX, READS_PER_ROUND_MAX,
-    READS_WAITING_AMPLE, SMALL_WRITE_BYTES_MAX, TURN_BYTES_MAX, TURN_WRITES_MAX, WAITING_BYTES_MAX,
+    APPLY_SLOW_AFTER, BATCH_BYTES_MAX, BATCH_WRITES_MAX, LIGHT_PENDING_MAX, QUEUE_SLOW_AFTER, QUEUE_TIME_MAX,
+    READS_PER_ROUND_MAX, READS_WAITING_AMPLE, SMALL_WRITE_BYTES_MAX, WAITING_BYTES_MAX,
 };
 
 /// The rules for one queue, and what they remember of it.
@@ -34,13 +34,13 @@ pub(crate) struct Policy {
     paused_at: Instant,
     /// Until this time an overload counts as lasting.
     overloaded_until: Instant,
-    is_light_turn: bool,
+    is_light_batch: bool,
 }
 
 /// The numbers of requests in which kinds of queues differ.
 pub(crate) struct Bounds {
-    /// The most requests of one turn.
-    turn_count: usize,
+    /// The most requests of one batch.
+    batch_count: usize,
     /// The length at which a slow queue is full.
     slow_count: usize,
     /// The length at which a queue that is not slow is full, while an overload lasts. Without this bound the queue would take
@@ -50,12 +50,15 @@ pub(crate) struct Bounds {
 
 impl Bounds {
     /// The bounds of a region's writes.
-    pub(crate) const WRITES: Bounds =
-        Bounds { turn_count: TURN_WRITES_MAX, slow_count: TURN_WRITES_MAX, lasting_count: TURN_WRITES_MAX };
+    pub(crate) const WRITES: Bounds = Bounds {
+        batch_count: BATCH_WRITES_MAX,
+        slow_count: BATCH_WRITES_MAX,
+        lasting_count: BATCH_WRITES_MAX,
+    };
 
-    /// The bounds of a worker's reads. They are judged after the worker's turn, and are too many if the next one leaves some.
+    /// The bounds of a worker's reads. They are judged after the worker's batch, and are too many if the next one leaves some.
     pub(crate) const READS: Bounds = Bounds {
-        turn_count: READS_PER_ROUND_MAX,
+        batch_count: READS_PER_ROUND_MAX,
         slow_count: READS_PER_ROUND_MAX + 1,
         lasting_count: READS_WAITING_AMPLE + 1,
     };
@@ -99,7 +102,7 @@ pub(crate) enum Overload {
 pub(crate) enum NextTurn {
     None,
     All,
-    /// [`Policy::count_of_turn`] requests from one end, and those of the rest that pass.
+    /// [`Policy::count_of_batch`] requests from one end, and those of the rest that pass.
     Part(Order, Passing),
     Only(Passing),
 }
@@ -111,7 +114,7 @@ pub(crate) enum Order {
     NewestFirst,
 }
 
-/// The requests that need not wait for the others: at most [`Policy::turn_count`] at a time.
+/// The requests that need not wait for the others: at most [`Policy::batch_count`] at a time.
 #[derive(Clone, Copy)]
 pub(crate) enum Passing {
     Small,
@@ -145,7 +148,7 @@ fn is_small(size_bytes: usize) -> bool {
 
 impl Policy {
     pub(crate) fn new(bounds: &'static Bounds) -> Policy {
-        Policy { bounds, paused_at: Instant::ZERO, overloaded_until: Instant::ZERO, is_light_turn: false }
+        Policy { bounds, paused_at: Instant::ZERO, overloaded_until: Instant::ZERO, is_light_batch: false }
     }
 
     /// Returns the new requests to refuse until the next call.
@@ -163,7 +166,7 @@ impl Policy {
         let room = full_count.saturating_sub(waiting.count);
         let overload = if room == 0 {
             Overload::FULL
-        } else if waiting.size_bytes > TURN_BYTES_MAX {
+        } else if waiting.size_bytes > BATCH_BYTES_MAX {
             Overload::Large
         } else {
             return Overload::Beyond(u16::try_from(room).unwrap_or(u16::MAX));
@@ -186,53 +189,53 @@ impl Policy {
         self.paused_at = now;
     }
 
-    /// Chooses the next turn. A second turn may follow a first one, so that the stores write one while they apply the other.
+    /// Chooses the next batch. A second batch may follow a first one, so that the stores write one while they apply the other.
     /// Age alone would be no bound: in that time a fast disk takes more than an applier carries out in a second.
-    pub(crate) fn next_turn(&self, now: Instant, waiting: Waiting, under_way: UnderWay) -> NextTurn {
-        let is_few = waiting.count <= self.bounds.turn_count;
+    pub(crate) fn next_batch(&self, now: Instant, waiting: Waiting, under_way: UnderWay) -> NextTurn {
+        let is_few = waiting.count <= self.bounds.batch_count;
         let passing = if is_few { Passing::Small } else { Passing::SmallOfLightClients };
         if !waiting.is_exempt {
-            if under_way.count > self.bounds.turn_count {
+            if under_way.count > self.bounds.batch_count {
                 return NextTurn::None;
-            } else if under_way.size_bytes > TURN_BYTES_MAX {
+            } else if under_way.size_bytes > BATCH_BYTES_MAX {
                 return NextTurn::Only(passing);
             } else if under_way.since.is_some_and(|since| now.since(since) >= APPLY_SLOW_AFTER) {
                 return NextTurn::None;
             }
         }
-        if is_few && waiting.size_bytes <= TURN_BYTES_MAX {
+        if is_few && waiting.size_bytes <= BATCH_BYTES_MAX {
             return NextTurn::All;
         }
         NextTurn::Part(waiting.order(now), passing)
     }
 
-    /// Returns the most requests of one turn.
-    pub(crate) fn turn_count(&self) -> usize {
-        self.bounds.turn_count
+    /// Returns the most requests of one batch.
+    pub(crate) fn batch_count(&self) -> usize {
+        self.bounds.batch_count
     }
 
-    /// Returns how many requests with these sizes make one turn: at least one.
-    pub(crate) fn count_of_turn(&self, sizes: impl Iterator<Item = usize>) -> usize {
-        let mut turn_bytes = 0;
+    /// Returns how many requests with these sizes make one batch: at least one.
+    pub(crate) fn count_of_batch(&self, sizes: impl Iterator<Item = usize>) -> usize {
+        let mut batch_bytes = 0;
         let fits = |size_bytes: &usize| {
-            turn_bytes += size_bytes;
-            turn_bytes <= TURN_BYTES_MAX
+            batch_bytes += size_bytes;
+            batch_bytes <= BATCH_BYTES_MAX
         };
-        sizes.take(self.bounds.turn_count).take_while(fits).count().max(1)
+        sizes.take(self.bounds.batch_count).take_while(fits).count().max(1)
     }
 
     /// Returns whether a light client is next, for a queue that gives out single requests. Light clients and the others
     /// alternate, so that neither kind shuts out the other.
     pub(crate) fn is_light_next(&mut self, light: Waiting, others: Waiting) -> bool {
-        self.is_light_turn = !self.is_light_turn;
-        others.count == 0 || (self.is_light_turn && light.count > 0)
+        self.is_light_batch = !self.is_light_batch;
+        others.count == 0 || (self.is_light_batch && light.count > 0)
     }
 }
 
 impl Waiting {
     /// Returns whether the bytes of another request may join these. Small requests have room beyond that of large ones.
     pub(crate) fn has_room_for(self, size_bytes: usize) -> bool {
-        let room_for_small = if is_small(size_bytes) { TURN_BYTES_MAX } else { 0 };
+        let room_for_small = if is_small(size_bytes) { BATCH_BYTES_MAX } else { 0 };
         self.count == 0 || self.size_bytes + size_bytes <= WAITING_BYTES_MAX + room_for_small
     }
 

@@ -6,7 +6,7 @@
 //! | `region placement` | the following commands concern the placement group |
 //! | `wait MS` | time passes |
 //! | `judge writes`, `judge reads` | the queue refuses late requests, and says which new ones it refuses |
-//! | `propose`, `apply` | a turn of writes enters the log; the oldest turn is applied |
+//! | `propose`, `apply` | a batch of writes enters the log; the oldest batch is applied |
 //! | `pause` | a hand-over keeps the writes waiting |
 //! | `begin COUNT` | the worker begins reads |
 //!
@@ -24,7 +24,7 @@ use types::{Command, Index, Instant, Query, RegionId, Request};
 use super::{
     policy::{Overload, is_light_client, refuses_unseen},
     read_queue::ReadQueue,
-    write_queue::{Turn, WriteQueue},
+    write_queue::{Batch, WriteQueue},
 };
 use crate::{
     error::Error,
@@ -147,18 +147,18 @@ impl Queues {
     }
 
     fn propose(&mut self) -> Option<String> {
-        let turn = self.writes.take_turn(self.now, self.region_id);
-        if turn.is_empty() {
+        let batch = self.writes.take_batch(self.now, self.region_id);
+        if batch.is_empty() {
             return Some("nothing is proposed".to_owned());
         }
         self.proposed = self.proposed.next();
-        self.writes.on_proposed(Turn {
+        self.writes.on_proposed(Batch {
             last_index: self.proposed,
             proposed_at: self.now,
-            write_count: turn.len(),
-            size_bytes: turn.iter().map(|write| write.size_bytes).sum(),
+            write_count: batch.len(),
+            size_bytes: batch.iter().map(|write| write.size_bytes).sum(),
         });
-        turn.into_iter().for_each(|write| tell(write.responder, "proposed"));
+        batch.into_iter().for_each(|write| tell(write.responder, "proposed"));
         None
     }
 

@@ -32,12 +32,12 @@ pub(crate) struct WriteQueue {
     policy: Policy,
     writes: VecDeque<QueuedWrite>,
     waiting_bytes: usize,
-    /// The turns that are not applied yet, the oldest first.
-    turns: VecDeque<Turn>,
+    /// The batches that are not applied yet, the oldest first.
+    batches: VecDeque<Batch>,
 }
 
 /// Writes that were proposed together.
-pub(crate) struct Turn {
+pub(crate) struct Batch {
     pub(crate) last_index: Index,
     pub(crate) proposed_at: Instant,
     pub(crate) write_count: usize,
@@ -47,7 +47,7 @@ pub(crate) struct Turn {
 impl Default for WriteQueue {
     fn default() -> WriteQueue {
         let policy = Policy::new(&Bounds::WRITES);
-        WriteQueue { policy, writes: VecDeque::new(), waiting_bytes: 0, turns: VecDeque::new() }
+        WriteQueue { policy, writes: VecDeque::new(), waiting_bytes: 0, batches: VecDeque::new() }
     }
 }
 
@@ -102,10 +102,10 @@ impl WriteQueue {
     }
 
     /// Takes the writes to propose next, as far as the unapplied ones allow.
-    pub(crate) fn take_turn(&mut self, now: Instant, region_id: RegionId) -> Vec<QueuedWrite> {
+    pub(crate) fn take_batch(&mut self, now: Instant, region_id: RegionId) -> Vec<QueuedWrite> {
         let under_way = self.under_way();
         loop {
-            let mut turn = match self.policy.next_turn(now, self.waiting(region_id), under_way) {
+            let mut batch = match self.policy.next_batch(now, self.waiting(region_id), under_way) {
                 NextTurn::None => Vec::new(),
                 NextTurn::All => Vec::from(std::mem::take(&mut self.writes)),
                 NextTurn::Part(order, passing) => {
@@ -115,15 +115,15 @@ impl WriteQueue {
                 }
                 NextTurn::Only(passing) => self.take_passing(passing),
             };
-            if turn.is_empty() {
-                return turn;
+            if batch.is_empty() {
+                return batch;
             }
-            self.waiting_bytes -= turn.iter().map(|write| write.size_bytes).sum::<usize>();
+            self.waiting_bytes -= batch.iter().map(|write| write.size_bytes).sum::<usize>();
             let is_useless =
                 |write: &mut QueuedWrite| !is_awaited(&write.responder, write.timeout, write.arrived, now);
-            turn.extract_if(.., is_useless).for_each(|write| drop_request(write.responder));
-            if !turn.is_empty() {
-                return turn;
+            batch.extract_if(.., is_useless).for_each(|write| drop_request(write.responder));
+            if !batch.is_empty() {
+                return batch;
             }
         }
     }
@@ -139,9 +139,9 @@ impl WriteQueue {
 
     fn under_way(&self) -> UnderWay {
         UnderWay {
-            count: self.turns.iter().map(|turn| turn.write_count).sum(),
-            size_bytes: self.turns.iter().map(|turn| turn.size_bytes).sum(),
-            since: self.turns.front().map(|oldest| oldest.proposed_at),
+            count: self.batches.iter().map(|batch| batch.write_count).sum(),
+            size_bytes: self.batches.iter().map(|batch| batch.size_bytes).sum(),
+            since: self.batches.front().map(|oldest| oldest.proposed_at),
         }
     }
 
@@ -149,11 +149,11 @@ impl WriteQueue {
         let sizes = self.writes.iter().map(|write| write.size_bytes);
         Vec::from(match order {
             Order::NewestFirst => {
-                let count = self.policy.count_of_turn(sizes.rev());
+                let count = self.policy.count_of_batch(sizes.rev());
                 self.writes.split_off(self.writes.len() - count)
             }
             Order::OldestFirst => {
-                let count = self.policy.count_of_turn(sizes);
+                let count = self.policy.count_of_batch(sizes);
                 let rest = self.writes.split_off(count);
                 std::mem::replace(&mut self.writes, rest)
             }
@@ -166,23 +166,23 @@ impl WriteQueue {
             return Vec::new();
         }
         let mut rest = Vec::from(std::mem::take(&mut self.writes));
-        let taken = rest.extract_if(.., |write| passes(write)).take(self.policy.turn_count()).collect();
+        let taken = rest.extract_if(.., |write| passes(write)).take(self.policy.batch_count()).collect();
         self.writes = rest.into();
         taken
     }
 
-    pub(crate) fn on_proposed(&mut self, turn: Turn) {
-        self.turns.push_back(turn);
+    pub(crate) fn on_proposed(&mut self, batch: Batch) {
+        self.batches.push_back(batch);
     }
 
     /// Notes that entries up to this one are applied.
     pub(crate) fn on_applied(&mut self, index: Index) {
-        while self.turns.pop_front_if(|turn| turn.last_index <= index).is_some() {}
+        while self.batches.pop_front_if(|batch| batch.last_index <= index).is_some() {}
     }
 
     /// Refuses every write: the leadership is lost.
     pub(crate) fn fail_all(&mut self, error: &Error) {
-        self.turns.clear();
+        self.batches.clear();
         self.waiting_bytes = 0;
         self.writes.drain(..).for_each(|write| write.responder.reply(Err(error.clone())));
     }

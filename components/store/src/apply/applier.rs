@@ -1,4 +1,8 @@
 //! The state machine of one region: applies the entries of its log, in order, to the round's batch.
+//!
+//! Replicas compare no results, so each must reach the same state by itself. The effect of an entry therefore depends only on
+//! the entry and on the rows: the time and the cluster version come from the log. A refusal that every replica makes is an
+//! answer to the client. Any other error stops the applier, because the next entry would follow a gap.
 
 use std::{collections::BTreeMap, num::NonZeroU64, sync::Arc};
 
@@ -21,10 +25,10 @@ use super::{
     size::Sizing,
 };
 use crate::{
-    directory::Meta,
+    condition::damage,
+    directory::RegionDirectory,
     disk::codec::{self, ApplyState, RegionRow, digest_of},
     error::{Error, Result, from_kv},
-    health::damage,
     limits::TOKEN_WAIT_MAX,
     mail::{CommittedEntries, InFlight, ReachedCommand},
     request::read::{ConfirmedRead, ReadProof},
@@ -350,10 +354,10 @@ impl Applier {
     }
 
     /// Publishes the region's progress to other threads. Returns the descriptor if it has changed.
-    pub(crate) fn publish(&mut self, meta: &Meta) -> Option<Arc<Region>> {
+    pub(crate) fn publish(&mut self, directory: &RegionDirectory) -> Option<Arc<Region>> {
         let region = std::mem::take(&mut self.is_region_changed).then(|| Arc::clone(&self.region));
         if let Some(region) = &region {
-            meta.set(region);
+            directory.set(region);
         }
         self.view.update(|view| {
             view.applied = self.state.position;

@@ -4,19 +4,19 @@ use kv::{RegionTime, rows::RegionRows};
 use types::{Digest, DigestCommand, WallTime};
 use xxhash_rust::xxh3::Xxh3;
 
-use super::Applier;
-use crate::{mail::Hashing, shared::Shared};
+use super::{Applier, Parts};
+use crate::mail::Hashing;
 
 impl Applier {
     /// Hands the region's rows to the scrubber. The engine has all that is applied, which ends with the command.
-    pub(crate) fn begin_digest(&self, DigestCommand { began, is_urgent }: DigestCommand, shared: &Shared) {
+    pub(crate) fn begin_digest(&self, DigestCommand { began, is_urgent }: DigestCommand, parts: &Parts) {
         assert!(!self.is_halted && !self.is_paused(), "a digest covers every entry up to its command");
         let (region_id, peer_id) = (self.region.id, self.view.read(|view| view.peer.id));
         let (index, own_since) = (self.state.position.index, self.state.own_since);
         // A snapshot leaves out no row that is live at this time, so all peers have the same ones.
         let time = RegionTime { clock: self.state.region_clock, present: WallTime(0) };
         let rows = RegionRows::new(region_id, &self.region.range);
-        shared.router.scrubber.send(Box::new(Hashing {
+        parts.router.scrubber.send(Box::new(Hashing {
             digest: Digest {
                 region_id,
                 peer_id,
@@ -27,8 +27,8 @@ impl Applier {
                 copied_from: Some(self.state.copied_from).filter(|id| id.0 != 0),
             },
             is_urgent,
-            snapshot: shared.kv.bulk_snapshot(),
-            files: shared.kv.file_reader(),
+            snapshot: parts.kv.bulk_snapshot(),
+            files: parts.kv.file_reader(),
             unread: rows.ranges().cloned().collect(),
             walk: rows.walk_live(time),
             hasher: Xxh3::new(),

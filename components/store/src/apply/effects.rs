@@ -1,4 +1,7 @@
 //! The work that follows the write of an apply round's batch.
+//!
+//! The result of a command is known before its batch is written, but a client that got it then could miss its own write. So
+//! answers, waiting reads and notices gather here, and leave after the write.
 
 use std::{collections::BTreeSet, time::Duration};
 

@@ -7,8 +7,8 @@ use types::{Instant, RegionId, WallTime};
 
 use super::ApplyWorker;
 use crate::{
+    condition::own::removal_time,
     error::Result,
-    health::own::removal_time,
     limits::{EXPIRY_LOOK_INTERVAL, EXPIRY_LOOK_REGIONS_MAX},
     mail::RemoverMail,
     size::{Expiring, SizeEstimate},
@@ -33,7 +33,7 @@ impl ApplyWorker {
             return;
         }
         searches.next_look = self.now + EXPIRY_LOOK_INTERVAL;
-        let Some(expired_by) = removal_time(self.now, &self.shared.health, &self.shared.version) else {
+        let Some(expired_by) = removal_time(self.now, &self.parts.health, &self.parts.version) else {
             return;
         };
         let mut regions = self.regions.range_mut(searches.next_region..);
@@ -49,7 +49,7 @@ impl ApplyWorker {
             {
                 applier.state.size.expiring = Expiring::SEARCHING;
                 searches.running.insert(*region_id, tenure);
-                self.shared.router.remover.send(RemoverMail::Due(*region_id));
+                self.parts.router.remover.send(RemoverMail::Due(*region_id));
             }
         }
         searches.next_region = regions.next().map(|(region_id, _)| *region_id).unwrap_or_default();

@@ -21,11 +21,11 @@ use types::{
     txn::{KeyError, LockKeys, Locking, Timestamp, TxnCommand, TxnOutcome, Wait},
 };
 
+use super::Parts;
 use crate::{
     limits::{CONFLICTS_KEPT_MAX, LOCK_WAIT_MAX, PLACE_KEPT_FOR},
     mail::{ApplyMail, RaftMail},
     request::{Admitted, Proposal, Responder},
-    shared::Shared,
     txn::{LockWait, Place},
 };
 
@@ -68,29 +68,29 @@ impl Waits {
         region_id: RegionId,
         start_ts: Timestamp,
         attempt: Attempt,
-        shared: &Shared,
+        parts: &Parts,
     ) {
         match attempt {
             Attempt::Waits(key, proposal) => {
-                if let Some(admitted) = proposal.admit(now, &shared.ledger) {
-                    self.add(now, key, admitted, shared);
+                if let Some(admitted) = proposal.admit(now, &parts.ledger) {
+                    self.add(now, key, admitted, parts);
                 }
             }
             Attempt::Conflicts(key, ts) if self.conflicts.iter().any(|it| it.0 == start_ts && it.1 < ts) => {
-                self.keep(now, region_id, key, start_ts, shared)
+                self.keep(now, region_id, key, start_ts, parts)
             }
             Attempt::Conflicts(_, for_update_ts) => {
                 self.conflicts.push_front((start_ts, for_update_ts));
                 self.conflicts.truncate(CONFLICTS_KEPT_MAX);
-                self.release(region_id, start_ts, shared);
+                self.release(region_id, start_ts, parts);
             }
-            Attempt::Ended => self.release(region_id, start_ts, shared),
+            Attempt::Ended => self.release(region_id, start_ts, parts),
         }
     }
 
     /// Puts a request into the queue of a key, unless it has that key's lock. [`Waits::wake`] must follow.
-    pub(crate) fn add(&mut self, now: Instant, key: Bytes, mut admitted: Admitted, shared: &Shared) {
-        let (region_id, holder) = (admitted.proposal.context.region_id, find_holder(&*shared.kv, &key));
+    pub(crate) fn add(&mut self, now: Instant, key: Bytes, mut admitted: Admitted, parts: &Parts) {
+        let (region_id, holder) = (admitted.proposal.context.region_id, find_holder(&*parts.kv, &key));
         let start_ts = admitted
             .proposal
             .request
@@ -104,7 +104,7 @@ impl Waits {
             lock_request_of(&mut admitted).map_or(of_prewrite, |request| (request.wait, request.is_first));
         let deadline = now + wait_max.min(LOCK_WAIT_MAX);
         if holder == Some(start_ts) || wait_max.is_zero() {
-            return propose(now, deadline, admitted, shared);
+            return propose(now, deadline, admitted, parts);
         }
         metrics::counter!(names::TXN_LOCK_WAITS).increment(1);
         let first_ts = self.first_from((region_id, key.clone(), Timestamp::ZERO, 0)).map(|place| place.2);
@@ -115,50 +115,50 @@ impl Waits {
             (region_id, key, start_ts),
             deadline,
             Some((Waiter { admitted, reported }, shown)),
-            shared,
+            parts,
         );
         if reported.is_some() {
-            let mailbox = Arc::clone(&shared.router.apply[shared.router.apply_at(region_id)]);
+            let mailbox = Arc::clone(&parts.router.apply[parts.router.apply_at(region_id)]);
             let on_answer = move |is_deadlock| {
                 mailbox.send_all((is_deadlock == Ok(true)).then(|| ApplyMail::Deadlock(Box::new(place))))
             };
-            shared.placement.report_wait(wait, Some(Responder::new(on_answer)));
+            parts.placement.report_wait(wait, Some(Responder::new(on_answer)));
         }
     }
 
     /// Proposes the first request again for each key of a region whose lock is gone.
-    pub(crate) fn wake(&mut self, now: Instant, region_id: RegionId, shared: &Shared) {
+    pub(crate) fn wake(&mut self, now: Instant, region_id: RegionId, parts: &Parts) {
         let mut from = (region_id, Bytes::new(), Timestamp::ZERO, 0);
         while let Some(place) = self.first_from(from) {
             from = (region_id, place.1.clone(), Timestamp::MAX, u64::MAX);
             // Its entry meets a failure of the disk again, and reports it.
             if self.places[&place].1.is_some()
-                && !kv::txn::is_locked(&*shared.kv, &place.1).unwrap_or(false)
-                && let Some((deadline, mut waiter)) = self.remove(&place, shared)
+                && !kv::txn::is_locked(&*parts.kv, &place.1).unwrap_or(false)
+                && let Some((deadline, mut waiter)) = self.remove(&place, parts)
             {
                 if lock_request_of(&mut waiter.admitted).is_some() {
-                    self.keep(now, region_id, place.1, place.2, shared);
+                    self.keep(now, region_id, place.1, place.2, parts);
                 }
-                propose(now, deadline, waiter.admitted, shared);
+                propose(now, deadline, waiter.admitted, parts);
             }
         }
     }
 
     /// Ends the places whose time is over. A last entry shows each request the lock, which its client then looks at.
-    pub(crate) fn expire(&mut self, now: Instant, shared: &Shared) {
+    pub(crate) fn expire(&mut self, now: Instant, parts: &Parts) {
         let mut regions = BTreeSet::new();
         while let Some((_, place)) = self.deadlines.first().filter(|(at, _)| *at <= now).cloned() {
-            match self.remove(&place, shared) {
-                Some((_, waiter)) => propose(now, now, waiter.admitted, shared),
+            match self.remove(&place, parts) {
+                Some((_, waiter)) => propose(now, now, waiter.admitted, parts),
                 None => _ = regions.insert(place.0),
             }
         }
-        regions.into_iter().for_each(|region_id| self.wake(now, region_id, shared));
+        regions.into_iter().for_each(|region_id| self.wake(now, region_id, parts));
         self.check_invariants(now);
     }
 
-    pub(crate) fn on_deadlock(&mut self, place: &Place, shared: &Shared) {
-        if let Some((_, Waiter { mut admitted, reported })) = self.remove(place, shared) {
+    pub(crate) fn on_deadlock(&mut self, place: &Place, parts: &Parts) {
+        if let Some((_, Waiter { mut admitted, reported })) = self.remove(place, parts) {
             metrics::counter!(names::TXN_DEADLOCKS).increment(1);
             let holder = reported.expect("placement answers only for a wait that it knows").holder;
             let (result, is_forced) = (
@@ -188,16 +188,16 @@ impl Waits {
         self.places.range(from..).next().map(|(place, _)| place).filter(|place| place.0 == region_id).cloned()
     }
 
-    fn keep(&mut self, now: Instant, region_id: RegionId, key: Bytes, start_ts: Timestamp, shared: &Shared) {
-        let place = self.insert((region_id, key, start_ts), now + PLACE_KEPT_FOR, None, shared);
+    fn keep(&mut self, now: Instant, region_id: RegionId, key: Bytes, start_ts: Timestamp, parts: &Parts) {
+        let place = self.insert((region_id, key, start_ts), now + PLACE_KEPT_FOR, None, parts);
         let earlier = self.kept.insert((region_id, start_ts, place.1.clone()), place);
         assert!(earlier.is_none(), "a key keeps one place for a transaction");
     }
 
-    fn release(&mut self, region_id: RegionId, start_ts: Timestamp, shared: &Shared) {
+    fn release(&mut self, region_id: RegionId, start_ts: Timestamp, parts: &Parts) {
         let own = (region_id, start_ts, Bytes::new())..(region_id, start_ts.next(), Bytes::new());
         while let Some(place) = self.kept.range(own.clone()).next().map(|(_, place)| place.clone()) {
-            self.remove(&place, shared);
+            self.remove(&place, parts);
         }
     }
 
@@ -207,29 +207,29 @@ impl Waits {
         (region_id, key, start_ts): (RegionId, Bytes, Timestamp),
         deadline: Instant,
         waiting: Option<(Waiter, LockWait)>,
-        shared: &Shared,
+        parts: &Parts,
     ) -> Place {
         self.last_number += 1;
         // A slice would keep its whole entry in memory.
         let (place, (waiter, shown)) =
             ((region_id, Bytes::copy_from_slice(&key), start_ts, self.last_number), waiting.unzip());
-        shared.txns.waits.lock().insert(place.clone(), shown);
+        parts.txns.waits.lock().insert(place.clone(), shown);
         self.deadlines.insert((deadline, place.clone()));
         self.places.insert(place.clone(), (deadline, waiter));
         if let Some(kept) = self.kept.get(&(region_id, start_ts, key)).cloned() {
-            self.remove(&kept, shared);
+            self.remove(&kept, parts);
         }
         place
     }
 
     /// Removes a place. Returns its request, if it has one, behind its deadline.
-    fn remove(&mut self, place: &Place, shared: &Shared) -> Option<(Instant, Waiter)> {
+    fn remove(&mut self, place: &Place, parts: &Parts) -> Option<(Instant, Waiter)> {
         let (deadline, waiter) = self.places.remove(place)?;
         self.deadlines.remove(&(deadline, place.clone()));
-        shared.txns.waits.lock().remove(place);
+        parts.txns.waits.lock().remove(place);
         match &waiter {
             Some(waiter) => {
-                waiter.reported.into_iter().for_each(|wait| shared.placement.report_wait(wait, None))
+                waiter.reported.into_iter().for_each(|wait| parts.placement.report_wait(wait, None))
             }
             None => drop(self.kept.remove(&(place.0, place.2, place.1.clone()))),
         }
@@ -237,9 +237,9 @@ impl Waits {
     }
 }
 
-fn propose(now: Instant, deadline: Instant, mut admitted: Admitted, shared: &Shared) {
+fn propose(now: Instant, deadline: Instant, mut admitted: Admitted, parts: &Parts) {
     lock_request_of(&mut admitted).into_iter().for_each(|request| request.wait = deadline.since(now));
-    shared.router.send_raft(
+    parts.router.send_raft(
         admitted.proposal.context.region_id,
         RaftMail::Propose(vec![Admitted { arrived: now, ..admitted }]),
     );

@@ -1,4 +1,8 @@
 //! The apply worker: one write batch for all regions of a round.
+//!
+//! A second log and a second fsync in the KV engine would double the cost of a write. So the batch is written without either,
+//! and a start repeats what a crash has lost from the Raft log. That is safe because each region's applied position is in the
+//! same batch as its data. Views are updated before clients are answered, so a client reads its own write.
 
 mod applier;
 pub(crate) mod catch_up;
@@ -11,9 +15,10 @@ mod sessions;
 mod size;
 mod token_waits;
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::collections::BTreeMap;
 
-use actor::{Now, Worker, give_back};
+use actor::{Clock, Now, Worker, give_back};
+use engine::{KvEngine, StoreIdent};
 use types::{Instant, RegionId};
 
 pub(crate) use self::{
@@ -22,18 +27,53 @@ pub(crate) use self::{
 };
 use self::{effects::Effects, lock_waits::Waits, token_waits::TokenWaits};
 use crate::{
+    background::Background,
+    condition::{
+        damage::{Cause, Damage},
+        own::OwnHealth,
+    },
+    config::Config,
+    directory::RegionDirectory,
+    disk::version::ActiveVersion,
     error::Error,
-    health::damage::Cause,
+    isolate::Isolator,
+    ledger::Ledger,
+    load::Loads,
     mail::{AppliedNotice, ApplyMail, CommittedEntries, OperationMail, RaftMail},
+    ports::PlacementClient,
     request::read::ReadProof,
-    shared::Shared,
+    router::Router,
+    shared::{Shared, parts},
+    stages::Stages,
+    txn::Txns,
+    view::Views,
 };
+
+parts! {
+    background: Background,
+    clock: dyn Clock,
+    config: Config,
+    damage: Damage,
+    directory: RegionDirectory,
+    health: OwnHealth,
+    kv: dyn KvEngine,
+    ledger: Ledger,
+    loads: Loads,
+    placement: dyn PlacementClient,
+    router: Router,
+    stages: Stages,
+    txns: Txns,
+    version: ActiveVersion,
+    views: Views,
+}
 
 /// The actor that applies the entries of every n-th region.
 pub(crate) struct ApplyWorker {
     /// Its place among the apply workers.
     at: usize,
-    pub(crate) shared: Arc<Shared>,
+    pub(crate) parts: Parts,
+    pub(crate) ident: StoreIdent,
+    isolator: Isolator,
     postponed_counts: size::PostponedCounts,
     searches: expiry::Searches,
     pub(crate) regions: BTreeMap<RegionId, Box<Applier>>,
@@ -62,7 +102,7 @@ impl Worker for ApplyWorker {
         self.commit();
         // 7. Requests that have waited for too long.
         self.end_token_waits();
-        self.lock_waits.expire(self.now, &self.shared);
+        self.lock_waits.expire(self.now, &self.parts);
         self.retry_postponed_counts();
         self.begin_due_searches();
     }
@@ -82,10 +122,12 @@ impl Worker for ApplyWorker {
 }
 
 impl ApplyWorker {
-    pub(crate) fn new(at: usize, shared: Arc<Shared>) -> ApplyWorker {
+    pub(crate) fn new(at: usize, shared: &Shared) -> ApplyWorker {
         ApplyWorker {
             at,
-            shared,
+            parts: Parts::of(shared),
+            ident: shared.ident,
+            isolator: Isolator::new(shared),
             postponed_counts: size::PostponedCounts::default(),
             searches: expiry::Searches::default(),
             regions: BTreeMap::new(),
@@ -112,10 +154,10 @@ impl ApplyWorker {
             ApplyMail::Queue(request) => {
                 let (key, admitted) = *request;
                 let region_id = admitted.proposal.context.region_id;
-                self.lock_waits.add(self.now, key, admitted, &self.shared);
-                self.lock_waits.wake(self.now, region_id, &self.shared);
+                self.lock_waits.add(self.now, key, admitted, &self.parts);
+                self.lock_waits.wake(self.now, region_id, &self.parts);
             }
-            ApplyMail::Deadlock(place) => self.lock_waits.on_deadlock(&place, &self.shared),
+            ApplyMail::Deadlock(place) => self.lock_waits.on_deadlock(&place, &self.parts),
             ApplyMail::Await { region_id, index, read } => match self.regions.get_mut(&region_id) {
                 Some(applier) => {
                     if read.proof == ReadProof::Applied {
@@ -139,18 +181,18 @@ impl ApplyWorker {
                 let error = Error::Undetermined("this replica of the region is corrupt");
                 return committed.proposals.into_iter().for_each(|proposal| proposal.answer(&error));
             }
-            match applier.apply(committed, &*self.shared.kv, &mut self.round, &mut self.effects) {
+            match applier.apply(committed, &*self.parts.kv, &mut self.round, &mut self.effects) {
                 Ok(None) => return,
                 Ok(Some((digest, rest))) => {
                     self.commit();
                     if let Some((applier, command)) = self.regions.get(&region_id).zip(digest) {
-                        applier.begin_digest(command, &self.shared);
+                        applier.begin_digest(command, &self.parts);
                     }
                     committed = rest;
                 }
                 Err(error) => {
                     applier.is_halted =
-                        error.is_damage() && self.shared.isolate(region_id, "apply entries", &error);
+                        error.is_damage() && self.isolator.isolate(region_id, "apply entries", &error);
                     if !applier.is_halted {
                         self.fail(region_id, "apply entries", &error);
                     }
@@ -162,8 +204,8 @@ impl ApplyWorker {
 
     /// Loads a region whose rows the KV engine holds.
     pub(crate) fn open(&mut self, region_id: RegionId) {
-        let Some(view) = self.shared.views.find(region_id) else { return };
-        let loaded = Applier::load(region_id, &*self.shared.kv, view);
+        let Some(view) = self.parts.views.find(region_id) else { return };
+        let loaded = Applier::load(region_id, &*self.parts.kv, view);
         match loaded {
             Ok(applier) => drop(self.regions.insert(region_id, Box::new(applier))),
             Err(error) => self.fail(region_id, "load the rows", &error),
@@ -174,10 +216,10 @@ impl ApplyWorker {
     fn fail(&self, region_id: RegionId, doing: &str, error: &ApplyError) {
         match error {
             ApplyError::Engine(error) | ApplyError::Kv(kv::Error::Engine(error)) => {
-                self.shared.damage.fail_peer(region_id, doing, error);
+                self.parts.damage.fail_peer(region_id, doing, error);
             }
             ApplyError::Corrupt(_) | ApplyError::Kv(_) => {
-                self.shared.damage.report(region_id, Cause::Peer { doing, error });
+                self.parts.damage.report(region_id, Cause::Peer { doing, error });
             }
         }
     }
@@ -192,46 +234,46 @@ impl ApplyWorker {
         }
         // 3. One write for all regions.
         if !self.round.batch().is_empty() {
-            let began = self.shared.clock.monotonic();
-            let result = self.shared.kv.write(self.round.batch());
-            if self.shared.damage.or_fatal("write the data", result).is_none() {
+            let began = self.parts.clock.monotonic();
+            let result = self.parts.kv.write(self.round.batch());
+            if self.parts.damage.or_fatal("write the data", result).is_none() {
                 return;
             }
-            self.effects.count(self.shared.clock.monotonic().since(began));
+            self.effects.count(self.parts.clock.monotonic().since(began));
             self.round.clear();
-            self.effects.slowed_bytes_max = self.shared.kv.batch_bytes_max();
-            self.shared.router.apply[self.at].note_step();
+            self.effects.slowed_bytes_max = self.parts.kv.batch_bytes_max();
+            self.parts.router.apply[self.at].note_step();
         }
         // 4. Views and directory before answers: a client that has its answer reads its write.
         let mut notices: Vec<Vec<AppliedNotice>> =
-            self.shared.router.raft.iter().map(|_| Vec::new()).collect();
+            self.parts.router.raft.iter().map(|_| Vec::new()).collect();
         for rest in
-            self.effects.unfinished.drain(..).filter_map(|rest| rest.admit(self.now, &self.shared.ledger))
+            self.effects.unfinished.drain(..).filter_map(|rest| rest.admit(self.now, &self.parts.ledger))
         {
-            self.shared.router.send_raft(rest.proposal.context.region_id, RaftMail::Propose(vec![rest]));
+            self.parts.router.send_raft(rest.proposal.context.region_id, RaftMail::Propose(vec![rest]));
         }
         for (region_id, start_ts, attempt) in self.effects.attempts.drain(..) {
-            self.lock_waits.on_attempt(self.now, region_id, start_ts, attempt, &self.shared);
+            self.lock_waits.on_attempt(self.now, region_id, start_ts, attempt, &self.parts);
         }
         for region_id in std::mem::take(&mut self.effects.dirty) {
-            self.lock_waits.wake(self.now, region_id, &self.shared);
+            self.lock_waits.wake(self.now, region_id, &self.parts);
             let Some(applier) = self.regions.get_mut(&region_id) else { continue };
-            let region = applier.publish(&self.shared.meta);
-            self.postponed_counts.count_or_postpone(self.now, applier, &self.shared);
+            let region = applier.publish(&self.parts.directory);
+            self.postponed_counts.count_or_postpone(self.now, applier, &self.parts);
             let last_command = applier.last_command();
             let notice = AppliedNotice { region_id, position: applier.position(), region, last_command };
-            notices[self.shared.router.raft_at(region_id)].push(notice);
+            notices[self.parts.router.raft_at(region_id)].push(notice);
             self.effects.reads.extend(applier.take_ready_reads().map(|read| (region_id, read)));
         }
         // 5. Answers.
         self.effects.claims.clear();
-        let applied = self.shared.clock.monotonic();
+        let applied = self.parts.clock.monotonic();
         for (times, count) in std::mem::take(&mut self.effects.timed) {
-            self.shared.stages.record(times, applied, count);
-            self.shared.background.note_wait(applied, times.own_wait(applied));
+            self.parts.stages.record(times, applied, count);
+            self.parts.background.note_wait(applied, times.own_wait(applied));
         }
-        self.effects.load.hand_in(&self.shared.loads);
-        self.effects.contention.hand_in(&self.shared.txns);
+        self.effects.load.hand_in(&self.parts.loads);
+        self.effects.contention.hand_in(&self.parts.txns);
         self.effects.answer_bytes = 0;
         let answer_count = self.effects.answers.len();
         for (responder, result, token) in self.effects.answers.drain(..) {
@@ -239,21 +281,21 @@ impl ApplyWorker {
         }
         give_back(&mut self.effects.answers, answer_count);
         // 6. Raft workers and read workers.
-        for (mailbox, notices) in self.shared.router.raft.iter().zip(notices) {
+        for (mailbox, notices) in self.parts.router.raft.iter().zip(notices) {
             if !notices.is_empty() {
                 mailbox.send_or_run(notices.len(), RaftMail::Applied(notices));
             }
         }
         for (region_id, position, command) in self.effects.reached.drain(..) {
             let command = Box::new(command);
-            self.shared.router.send_operation(region_id, OperationMail::Reached { position, command });
+            self.parts.router.send_operation(region_id, OperationMail::Reached { position, command });
         }
         let mut reads: BTreeMap<RegionId, Vec<_>> = BTreeMap::new();
         for (region_id, read) in self.effects.reads.drain(..) {
             reads.entry(region_id).or_default().push(read);
         }
         for (region_id, reads) in reads {
-            self.shared.router.send_confirmed(region_id, reads);
+            self.parts.router.send_confirmed(region_id, reads);
         }
     }
 }

@@ -4,12 +4,11 @@ use std::collections::BTreeSet;
 
 use types::{Index, Instant, LogPosition, Region, RegionId, RegionSize};
 
-use super::{ApplyWorker, applier::Applier};
+use super::{ApplyWorker, Parts, applier::Applier};
 use crate::{
     config::Config,
     limits::COUNT_RETRY_INTERVAL,
     mail::{Measured, OperationMail, SizeMail},
-    shared::Shared,
     size::{
         SizeEstimate, SplitKey,
         policy::{self, Counting},
@@ -41,10 +40,10 @@ impl PostponedCounts {
     }
 
     /// Begins a count of the region if one is due, and remembers the region if one will be.
-    pub(super) fn count_or_postpone(&mut self, now: Instant, applier: &mut Applier, shared: &Shared) {
+    pub(super) fn count_or_postpone(&mut self, now: Instant, applier: &mut Applier, parts: &Parts) {
         let region_id = applier.region.id;
-        if applier.begin_counting(now, &shared.config) {
-            shared.router.sizer.send(SizeMail::Measure(region_id));
+        if applier.begin_counting(now, &parts.config) {
+            parts.router.sizer.send(SizeMail::Measure(region_id));
         } else if applier.state.size.is_vague()
             && region_id != RegionId::PLACEMENT
             && applier.view.is_leader()
@@ -156,7 +155,7 @@ impl ApplyWorker {
         postponed.retry_at = self.now + COUNT_RETRY_INTERVAL;
         for region_id in std::mem::take(&mut postponed.regions) {
             if let Some(applier) = self.regions.get_mut(&region_id) {
-                postponed.count_or_postpone(self.now, applier, &self.shared);
+                postponed.count_or_postpone(self.now, applier, &self.parts);
             }
         }
     }
@@ -168,12 +167,12 @@ impl ApplyWorker {
             sizing.counting.end();
         }
         let Some(measured) = measured else { return };
-        let split_keys = applier.on_measured(*measured, &self.shared.config);
+        let split_keys = applier.on_measured(*measured, &self.parts.config);
         // The end of the round writes the new size into the row and the view.
         self.effects.dirty.insert(region_id);
         let Some(split_keys) = split_keys else { return };
         let (keys, version) =
             (split_keys.into_iter().map(|split_key| split_key.key).collect(), applier.region.epoch.version);
-        self.shared.router.send_operation(region_id, OperationMail::oversized(version, keys));
+        self.parts.router.send_operation(region_id, OperationMail::oversized(version, keys));
     }
 }

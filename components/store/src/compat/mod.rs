@@ -1,9 +1,15 @@
-//! Sleep by agreement, for clusters below version 3 (docs/internals/life-of-a-sleep.md). Later ones have [`super::support`].
+//! Sleep by agreement, for clusters below version 3 (docs/internals/life-of-a-sleep.md). Later ones have [`crate::lease`].
 //!
-//! The leader offers sleep, every other peer agrees, and then all of them sleep under the heartbeats of their stores. This file
-//! has a raft worker's part, and `peer/sleep.rs` a peer's. No other file makes an offer, agrees to one, or sends a wake list.
+//! Older binaries know no support, and a large cluster cannot afford heartbeats for all regions until its upgrade is
+//! finalized. So an idle leader offers sleep, every other live peer agrees, and then all of them sleep under the heartbeats
+//! of their stores. A leader sleeps only if a quorum has agreed to the same term and log, and a follower that wakes asks its
+//! leader to wake too. Offers and requests to one store share their messages.
 //!
-//! The worker sends one message to each other store in a round, whatever the number of regions.
+//! A peer and a raft worker each hold this protocol in one field, `compat`. The worker passes its events to
+//! [`Sleepers::step`]. In its visit of a peer it calls [`Sleepers::settle`], and ends a leader's sleep once the version has
+//! risen.
+
+mod sleep;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -13,18 +19,37 @@ use std::{
 use telemetry::names;
 use types::{Incarnation, Instant, RegionId, StoreId};
 
-use super::support::DigestChanges;
+pub(crate) use self::sleep::{AwakeTimes, Sleep, deadline, end_sleep, wake_if_led_on};
+use self::sleep::{
+    SleepState, accept_sleep, leader_heard_at, may_offer_sleep, offer_sleep, on_agreed, on_store_back,
+    settle_offer,
+};
 use crate::{
-    health::other::OtherHealth,
+    condition::{other::OtherHealth, other_stores::OtherStores},
+    lease::{DigestChanges, LeasePeer},
     limits::{OFFER_TIMEOUTS, SLEEP_ITEMS_MAX},
     message::{Lane, SleepDigest, SleepMessage, SleepOffer, Sleeper, StoreMessage},
-    peer::{
-        Peer,
-        other_stores::OtherStores,
-        sleep::{AwakeTimes, Sleep, SleepState},
-    },
-    round::RaftWorker,
+    replica::{RoundOutput, Scope},
 };
+
+/// A peer as this protocol sees it.
+pub(crate) trait SleepPeer: LeasePeer {
+    fn sleep(&self) -> &Sleep;
+    fn sleep_mut(&mut self) -> &mut Sleep;
+}
+
+/// The events of a raft worker that concern this protocol.
+pub(crate) enum Event {
+    Message(StoreId, SleepMessage),
+    /// The health of another store has changed.
+    Health {
+        store: StoreId,
+        before: OtherHealth,
+        is_restarted: bool,
+    },
+    /// The round has visited all its peers.
+    Collected,
+}
 
 /// A raft worker's state for all its sleeping peers together.
 #[derive(Default)]
@@ -65,32 +90,32 @@ impl Sleepers {
         now: Instant,
         heartbeat_interval: Duration,
         awake_times: Option<AwakeTimes>,
-        peer: &mut Peer,
+        peer: &mut impl SleepPeer,
         others: &OtherStores,
         digests: &mut DigestChanges,
     ) {
-        if peer.sleep.is_asleep() && peer.group.is_asleep() && peer.has_work() {
-            peer.group.wake(now);
+        if peer.sleep().is_asleep() && peer.group().is_asleep() && peer.has_work() {
+            peer.group_mut().wake(now);
         }
-        match &peer.sleep.state {
+        match &peer.sleep().state {
             SleepState::Awake => {
-                if awake_times.is_some_and(|times| peer.may_offer_sleep(now, times)) {
-                    self.candidates.insert(peer.region_id);
+                if awake_times.is_some_and(|times| may_offer_sleep(peer, now, times)) {
+                    self.candidates.insert(peer.region_id());
                     self.offer_at.get_or_insert(now + heartbeat_interval);
                 }
             }
             SleepState::Offered(_) => {
-                if peer.settle_offer(now, |store| others.health_of(store)) {
-                    digests.add(&peer.sleep.state);
+                if settle_offer(peer, now, |store| others.health_of(store)) {
+                    digests.add(&peer.sleep().state);
                 }
             }
             SleepState::Leading(_) | SleepState::Following(_) => {
-                if !peer.group.is_asleep() {
-                    digests.remove(&peer.sleep);
-                    if matches!(peer.sleep.state, SleepState::Following(_)) {
+                if !peer.group().is_asleep() {
+                    digests.remove(peer.sleep());
+                    if matches!(peer.sleep().state, SleepState::Following(_)) {
                         self.request_wake(now, heartbeat_interval, peer);
                     }
-                    peer.sleep.wake(now);
+                    peer.sleep_mut().wake(now);
                 }
             }
         }
@@ -98,195 +123,213 @@ impl Sleepers {
 
     /// Requests that the leader of a follower that has woken wakes as well, unless the leader sends heartbeats by
     /// itself. Without this request the follower would campaign against a leader that merely sleeps.
-    fn request_wake(&mut self, now: Instant, heartbeat_interval: Duration, peer: &Peer) {
-        let due = if peer.leader_heard_at() >= now { now + 2 * heartbeat_interval } else { now };
-        self.wakes.insert(peer.region_id, WakeRequest { since: now, due });
+    fn request_wake(&mut self, now: Instant, heartbeat_interval: Duration, peer: &impl SleepPeer) {
+        let due = if leader_heard_at(peer) >= now { now + 2 * heartbeat_interval } else { now };
+        self.wakes.insert(peer.region_id(), WakeRequest { since: now, due });
         let at = self.wakes_at.get_or_insert(due);
         *at = due.min(*at);
     }
-}
 
-impl RaftWorker {
-    fn offer(&mut self, now: Instant, region_id: RegionId) {
-        let until = now + OFFER_TIMEOUTS * self.shared.config.election_timeout;
-        let Some(peer) = self.peers.get_mut(&region_id) else { return };
-        self.sleepers.offer_count += 1;
-        let number = self.sleepers.offer_count;
-        for (store, offer) in peer.offer_sleep(number, until, |store| self.others.health_of(store)) {
-            self.sleepers.offers.entry(store).or_default().push(offer);
+    /// Takes an event of the worker.
+    pub(crate) fn step(
+        &mut self,
+        scope: &mut Scope<'_, impl SleepPeer>,
+        digests: &mut DigestChanges,
+        now: Instant,
+        event: Event,
+    ) {
+        match event {
+            Event::Message(from, message) => self.on_sleep(scope, now, from, message),
+            Event::Health { store, before, is_restarted } => {
+                on_sleepers_store(scope, now, store, before, is_restarted)
+            }
+            Event::Collected => self.settle_sleep(scope, digests, now),
         }
-        self.touch(region_id);
+    }
+
+    fn offer(&mut self, scope: &mut Scope<'_, impl SleepPeer>, now: Instant, region_id: RegionId) {
+        let until = now + OFFER_TIMEOUTS * scope.shared.config.election_timeout;
+        let Some(peer) = scope.peers.get_mut(&region_id) else { return };
+        self.offer_count += 1;
+        let number = self.offer_count;
+        for (store, offer) in offer_sleep(peer, number, until, |store| scope.others.health_of(store)) {
+            self.offers.entry(store).or_default().push(offer);
+        }
+        scope.touch(region_id);
     }
 
     /// Answers the offers of other stores, and sends this worker's offers and wake requests. This comes after
     /// [`Sleepers::settle`] for all peers of the round, for a peer with pending messages does not sleep.
-    pub(crate) fn settle_sleep(&mut self, now: Instant) {
-        for (from, incarnation, offers) in std::mem::take(&mut self.sleepers.offered) {
-            self.on_offers(from, incarnation, &offers);
+    fn settle_sleep(
+        &mut self,
+        scope: &mut Scope<'_, impl SleepPeer>,
+        digests: &mut DigestChanges,
+        now: Instant,
+    ) {
+        for (from, incarnation, offers) in std::mem::take(&mut self.offered) {
+            on_offers(scope, digests, from, incarnation, &offers);
         }
-        if self.sleepers.offer_at.is_some_and(|at| at <= now) {
-            self.sleepers.offer_at = None;
-            for region_id in std::mem::take(&mut self.sleepers.candidates) {
-                self.offer(now, region_id);
+        if self.offer_at.is_some_and(|at| at <= now) {
+            self.offer_at = None;
+            for region_id in std::mem::take(&mut self.candidates) {
+                self.offer(scope, now, region_id);
             }
         }
-        if self.sleepers.wakes_at.is_some_and(|at| at <= now) {
-            self.repeat_wake_requests(now);
+        if self.wakes_at.is_some_and(|at| at <= now) {
+            self.repeat_wake_requests(scope, now);
         }
-        self.send_offers();
+        self.send_offers(scope);
     }
 
-    fn send_offers(&mut self) {
-        let incarnation = self.shared.ident.incarnation;
-        for (store, offers) in std::mem::take(&mut self.sleepers.offers) {
+    fn send_offers(&mut self, scope: &mut Scope<'_, impl SleepPeer>) {
+        let incarnation = scope.shared.ident.incarnation;
+        for (store, offers) in std::mem::take(&mut self.offers) {
             for offers in offers.chunks(SLEEP_ITEMS_MAX) {
                 let offers = offers.to_vec();
-                self.tell(store, SleepMessage::Offer { incarnation, offers });
+                tell(scope.out, store, SleepMessage::Offer { incarnation, offers });
             }
         }
     }
 
     /// Repeats the wake requests at the interval of heartbeats, until each leader has sent one.
-    fn repeat_wake_requests(&mut self, now: Instant) {
+    fn repeat_wake_requests(&mut self, scope: &mut Scope<'_, impl SleepPeer>, now: Instant) {
         let mut requests: BTreeMap<StoreId, Vec<Sleeper>> = BTreeMap::new();
-        let (peers, sleepers) = (&self.peers, &mut self.sleepers);
-
-        sleepers.wakes.retain(|region_id, request| {
-            let Some(peer) = peers.get(region_id) else { return false };
-            let Some(leader) = peer.leader_identity().filter(|leader| leader.id != peer.me.id) else {
+        self.wakes.retain(|region_id, request| {
+            let Some(peer) = scope.peers.get(region_id) else { return false };
+            let Some(leader) = peer.leader_identity().filter(|leader| leader.id != peer.me().id) else {
                 return false;
             };
-            let is_live = self.others.health_of(leader.store_id).is_live;
-            if peer.group.is_asleep()
-                || peer.group.is_fortifying()
-                || peer.leader_heard_at() > request.since
+            let is_live = scope.others.health_of(leader.store_id).is_live;
+            if peer.group().is_asleep()
+                || peer.group().is_fortifying()
+                || leader_heard_at(peer) > request.since
                 || !is_live
             {
                 return false;
             }
             if request.due <= now {
-                let sleeper = Sleeper { region_id: *region_id, term: peer.group.term() };
+                let sleeper = Sleeper { region_id: *region_id, term: peer.group().term() };
                 requests.entry(leader.store_id).or_default().push(sleeper);
             }
             true
         });
-        let next = sleepers.wakes.values().map(|request| request.due).min();
-        sleepers.wakes_at = next.map(|due| due.max(now + self.shared.config.heartbeat_interval));
+        let next = self.wakes.values().map(|request| request.due).min();
+        self.wakes_at = next.map(|due| due.max(now + scope.shared.config.heartbeat_interval));
         for (store, requests) in requests {
             for requests in requests.chunks(SLEEP_ITEMS_MAX) {
-                self.tell(store, SleepMessage::Wake(requests.to_vec()));
+                tell(scope.out, store, SleepMessage::Wake(requests.to_vec()));
             }
         }
-    }
-
-    fn tell(&mut self, store: StoreId, message: SleepMessage) {
-        self.out.messages.push(store, Lane::Liveness, StoreMessage::Sleep(message));
     }
 
     /// Takes another store's message about sleeping regions.
-    pub(crate) fn on_sleep(&mut self, now: Instant, from: StoreId, message: SleepMessage) {
+    fn on_sleep(
+        &mut self,
+        scope: &mut Scope<'_, impl SleepPeer>,
+        now: Instant,
+        from: StoreId,
+        message: SleepMessage,
+    ) {
         match message {
             SleepMessage::Offer { incarnation, offers } => {
-                self.sleepers.offered.push((from, incarnation, offers));
+                self.offered.push((from, incarnation, offers));
             }
             SleepMessage::Agreed { leader_incarnation, follower_incarnation, offers } => {
-                let is_of_these_runs = leader_incarnation == self.shared.ident.incarnation
-                    && follower_incarnation == self.others.health_of(from).incarnation;
+                let is_of_these_runs = leader_incarnation == scope.shared.ident.incarnation
+                    && follower_incarnation == scope.others.health_of(from).incarnation;
                 if is_of_these_runs {
-                    offers.iter().for_each(|offer| self.on_agreed(from, offer));
+                    for offer in &offers {
+                        scope.with_peer(offer.region_id, |peer| on_agreed(peer, from, offer));
+                    }
                 }
             }
-            SleepMessage::Wake(requests) => self.on_wake(now, from, requests),
+            SleepMessage::Wake(requests) => on_wake(scope, now, from, requests),
             SleepMessage::NotLed(sleepers) => {
-                sleepers.into_iter().for_each(|sleeper| self.on_not_led(now, from, sleeper));
+                sleepers.into_iter().for_each(|sleeper| on_not_led(scope, now, from, sleeper));
             }
-            SleepMessage::Sleepers(list) => self.on_list(now, from, &list),
-            SleepMessage::Digest(_) | SleepMessage::Compare => {}
+            // The comparison serves both protocols, and belongs to the leases.
+            SleepMessage::Sleepers(_) | SleepMessage::Digest(_) | SleepMessage::Compare => {}
         }
     }
+}
 
-    /// Answers the offers of a store whose peers lead.
-    fn on_offers(&mut self, from: StoreId, incarnation: Incarnation, offers: &[SleepOffer]) {
-        // A follower relies on the store of its leader, so that store must be live, and the offer from its present run.
-        let health = self.others.health_of(from);
-        if !health.is_live || health.incarnation != incarnation {
-            return;
-        }
-        let mut agreed = Vec::new();
-        for offer in offers {
-            let Some(peer) = self.peers.get_mut(&offer.region_id) else { continue };
-            let was_asleep = peer.sleep.is_asleep();
-            if peer.accept_sleep(from, incarnation, offer) {
-                agreed.push(*offer);
-                if !was_asleep {
-                    self.support.digests.add(&peer.sleep.state);
-                    self.touch(offer.region_id);
-                }
-            }
-        }
-        if !agreed.is_empty() {
-            let follower_incarnation = self.shared.ident.incarnation;
-            let answer = SleepMessage::Agreed {
-                leader_incarnation: incarnation,
-                follower_incarnation,
-                offers: agreed,
-            };
-            self.tell(from, answer);
-        }
+/// Answers the offers of a store whose peers lead.
+fn on_offers(
+    scope: &mut Scope<'_, impl SleepPeer>,
+    digests: &mut DigestChanges,
+    from: StoreId,
+    incarnation: Incarnation,
+    offers: &[SleepOffer],
+) {
+    // A follower relies on the store of its leader, so that store must be live, and the offer from its present run.
+    let health = scope.others.health_of(from);
+    if !health.is_live || health.incarnation != incarnation {
+        return;
     }
-
-    fn on_agreed(&mut self, from: StoreId, offer: &SleepOffer) {
-        if let Some(peer) = self.peers.get_mut(&offer.region_id) {
-            peer.on_agreed(from, offer);
-            self.touch(offer.region_id);
-        }
-    }
-
-    /// Wakes leaders whose followers on another store are awake.
-    fn on_wake(&mut self, now: Instant, from: StoreId, requests: Vec<Sleeper>) {
-        let mut not_led = Vec::new();
-        for request in requests {
-            match self.peers.get_mut(&request.region_id) {
-                Some(peer) if peer.is_leader() && peer.group.term() == request.term => {
-                    peer.end_sleep(now);
-                    self.touch(request.region_id);
-                }
-                Some(_) | None => not_led.push(request),
+    let mut agreed = Vec::new();
+    for offer in offers {
+        let Some(peer) = scope.peers.get_mut(&offer.region_id) else { continue };
+        let was_asleep = peer.sleep().is_asleep();
+        if accept_sleep(peer, from, incarnation, offer) {
+            agreed.push(*offer);
+            if !was_asleep {
+                digests.add(&peer.sleep().state);
+                scope.touch(offer.region_id);
             }
         }
-        if !not_led.is_empty() {
-            self.tell(from, SleepMessage::NotLed(not_led));
+    }
+    if !agreed.is_empty() {
+        let follower_incarnation = scope.shared.ident.incarnation;
+        let answer =
+            SleepMessage::Agreed { leader_incarnation: incarnation, follower_incarnation, offers: agreed };
+        tell(scope.out, from, answer);
+    }
+}
+
+/// Wakes leaders whose followers on another store are awake.
+fn on_wake(scope: &mut Scope<'_, impl SleepPeer>, now: Instant, from: StoreId, requests: Vec<Sleeper>) {
+    let mut not_led = Vec::new();
+    for request in requests {
+        match scope.peers.get_mut(&request.region_id) {
+            Some(peer) if peer.is_leader() && peer.group().term() == request.term => {
+                end_sleep(peer, now);
+                scope.touch(request.region_id);
+            }
+            Some(_) | None => not_led.push(request),
         }
     }
-
-    /// Lets a region elect a leader: the store that this peer took for the leader's does not lead it.
-    fn on_not_led(&mut self, now: Instant, from: StoreId, sleeper: Sleeper) {
-        let Some(peer) = self.peers.get_mut(&sleeper.region_id) else { return };
-        let is_led_there = peer.leader_identity().is_some_and(|leader| leader.store_id == from);
-        if is_led_there && !peer.is_leader() && peer.group.term() == sleeper.term {
-            peer.group.suspect_leader(now);
-            self.touch(sleeper.region_id);
-        }
+    if !not_led.is_empty() {
+        tell(scope.out, from, SleepMessage::NotLed(not_led));
     }
+}
 
-    /// Wakes the leaders that a returned store concerns, and makes those step down that no quorum of stores confirms any more.
-    pub(crate) fn on_sleepers_store(
-        &mut self,
-        now: Instant,
-        store: StoreId,
-        before: OtherHealth,
-        is_restarted: bool,
-    ) {
-        let health = self.others.health_of(store);
-        if health.is_live && (is_restarted || !before.is_live) {
-            self.for_each_peer(|peer| peer.on_store_back(now, store, is_restarted));
-        }
-        if before.confirms() && !health.confirms() {
-            for peer in self.peers.values_mut() {
-                if matches!(peer.sleep.state, SleepState::Leading(_)) && !peer.has_quorum_of(&self.others) {
-                    peer.group.quorum_lost(now);
-                    peer.touch(&mut self.touched);
-                }
+/// Lets a region elect a leader: the store that this peer took for the leader's does not lead it.
+fn on_not_led(scope: &mut Scope<'_, impl SleepPeer>, now: Instant, from: StoreId, sleeper: Sleeper) {
+    let Some(peer) = scope.peers.get_mut(&sleeper.region_id) else { return };
+    let is_led_there = peer.leader_identity().is_some_and(|leader| leader.store_id == from);
+    if is_led_there && !peer.is_leader() && peer.group().term() == sleeper.term {
+        peer.group_mut().suspect_leader(now);
+        scope.touch(sleeper.region_id);
+    }
+}
+
+/// Wakes the leaders that a returned store concerns, and makes those step down that no quorum of stores confirms any more.
+fn on_sleepers_store(
+    scope: &mut Scope<'_, impl SleepPeer>,
+    now: Instant,
+    store: StoreId,
+    before: OtherHealth,
+    is_restarted: bool,
+) {
+    let health = scope.others.health_of(store);
+    if health.is_live && (is_restarted || !before.is_live) {
+        scope.for_each_peer(|peer| on_store_back(peer, now, store, is_restarted));
+    }
+    if before.confirms() && !health.confirms() {
+        for peer in scope.peers.values_mut() {
+            if matches!(peer.sleep().state, SleepState::Leading(_)) && !peer.has_quorum_of(scope.others) {
+                peer.group_mut().quorum_lost(now);
+                peer.touch(scope.touched);
             }
         }
     }
@@ -323,4 +366,8 @@ impl DigestChanges {
             SleepState::Awake | SleepState::Offered(_) => {}
         }
     }
+}
+
+fn tell(out: &mut RoundOutput, store: StoreId, message: SleepMessage) {
+    out.messages.push(store, Lane::Liveness, StoreMessage::Sleep(message));
 }

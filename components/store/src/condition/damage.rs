@@ -6,7 +6,7 @@
 //!
 //! # Caveats
 //!
-//! A peer that cannot apply an entry or read its log goes into quarantine ([`Shared::isolate`](crate::shared::Shared::isolate)). Damage that stops the record
+//! A peer that cannot apply an entry or read its log goes into quarantine ([`crate::isolate`]). Damage that stops the record
 //! of an operation ends the store. Damage that the start finds is an [`OpenError`](crate::OpenError), and a survey for a
 //! recovery returns its error to the operator.
 

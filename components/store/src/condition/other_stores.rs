@@ -2,11 +2,9 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use raft::MessageBody;
 use types::StoreId;
 
-use super::{AvoidedStores, Peer};
-use crate::{health::other::OtherHealth, message::RaftEnvelope};
+use super::other::OtherHealth;
 
 #[derive(Default)]
 pub(crate) struct OtherStores {
@@ -20,14 +18,11 @@ impl OtherStores {
     pub(crate) fn health_of(&self, store: StoreId) -> OtherHealth {
         self.health_by_store.get(&store).copied().unwrap_or_default()
     }
+}
 
-    /// Returns whether a message asks a sleeping peer for an election that the region does not need: the sender was cut
-    /// off, and its store is not yet trusted to be back. Once it is, the leader wakes for it. Until then a flapping
-    /// link would wake every region again and again.
-    pub(crate) fn is_premature(&self, peer: &Peer, envelope: &RaftEnvelope) -> bool {
-        let is_pre_vote = matches!(envelope.message.body, MessageBody::VoteRequest { is_pre_vote: true, .. });
-        is_pre_vote
-            && (peer.sleep.is_asleep() || peer.group.is_fortifying() || peer.group.is_quiet())
-            && !self.health_of(envelope.from.store_id).is_live
-    }
+/// The stores that should get no leadership now. All peers of a raft worker share the lists.
+#[derive(Default)]
+pub(crate) struct AvoidedStores {
+    pub(crate) unreachable: Vec<StoreId>,
+    pub(crate) unfit: Vec<StoreId>,
 }

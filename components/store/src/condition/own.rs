@@ -11,14 +11,13 @@ use actor::Now;
 use parking_lot::Mutex;
 use types::{Feature, Instant, PeerRole, Region, RegionId, StoreId, WallTime};
 
-use super::waits::Waits;
+use super::{fitness::Unfitness, waits::Waits};
 use crate::{
     disk::version::ActiveVersion,
     error::{Error, Result},
-    health::fitness::Unfitness,
-    lease::ReceivedSupport,
     limits::{PLACEMENT_CONTACT_STEP_MAX, TIMESTAMP_FAILURE_KEPT, TIMESTAMPS_LACK_AFTER},
     message::Lane,
+    view::lease::ReceivedSupport,
 };
 
 /// The health of a store. Its liveness worker changes all but the timestamp, the acknowledgements and the findings of the raft workers.
@@ -146,7 +145,7 @@ impl OwnHealth {
     }
 
     /// Returns the store's time. It moves with the monotonic clock, so a wall clock that jumps does not change it
-    /// before other stores have been asked (`liveness/clock.rs`).
+    /// before other stores have been asked (`health/clock.rs`).
     pub(crate) fn time(&self, monotonic: Instant) -> StoreTime {
         // The doubt comes first: a thread that sees its end also sees the corrected lead.
         let is_doubted = self.is_time_doubted.load(Ordering::Acquire);

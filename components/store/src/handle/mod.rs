@@ -26,9 +26,9 @@ use crate::{
         policy::{Overload, refuses_unseen},
         waiting::refuse_late,
     },
+    condition::{fitness::LeaderPreference, own::StoreCondition},
     disk::codec,
     error::Error,
-    health::{fitness::LeaderPreference, own::StoreCondition},
     ledger::{Account, Ledger},
     load::LoadMeter,
     mail::{
@@ -289,7 +289,7 @@ impl Store {
     /// Returns the applied descriptor that covers `key` among the regions with a peer here.
     #[must_use]
     pub fn find_region(&self, key: &[u8]) -> Option<Arc<Region>> {
-        self.inner.meta.find(key).and_then(|id| self.inner.views.find(id)).and_then(|view| view.region())
+        self.inner.directory.find(key).and_then(|id| self.inner.views.find(id)).and_then(|view| view.region())
     }
 
     /// Returns a region with a peer here.

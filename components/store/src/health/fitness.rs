@@ -1,12 +1,16 @@
 //! The judgement whether this store can do a leader's work (decision 0052).
+//!
+//! A store can be alive and still serve badly. Its threads, disk, links and clock each give reasons against leading, and this
+//! file joins them into the one verdict that raft workers, other stores and placement get. The verdict only moves
+//! leaderships: safety never depends on it.
 
 use telemetry::names;
 use types::{Feature, Instant, Reason, Unfitness};
 
 use super::{Liveness, pause::Failures, speed::Speed, threads::Threads};
 use crate::{
+    condition::{fitness::LeaderPreference, waits::Waits},
     disk::space::Space,
-    health::{fitness::LeaderPreference, waits::Waits},
     limits::{LEADS_AGAIN_AFTER, SLOW_ROUND_TRIP_MICROS_MIN, SLOW_SYNC_MICROS_MIN},
     mail::RaftMail,
     shared::Shared,

@@ -1,11 +1,16 @@
-//! Liveness: every pair of stores exchanges heartbeats, so that their regions need none (decision 0020).
+//! Health: the decisions on which stores are alive, and on whether this one is fit to lead.
+//!
+//! An idle region sends nothing, so it cannot notice that its leader has died. Instead every pair of stores exchanges
+//! heartbeats (decision 0020), and one actor, the liveness worker, judges for all regions. It also watches this store's
+//! threads, disk, links and clock. Other actors read its results in [`crate::condition`], and an unfit store [hands its
+//! leaderships over](hand_over).
 //!
 //! A store that is silent is suspected. A suspicion starts elections, and never shortens a promise. So safety does not
 //! depend on it (decision 0023).
 
 mod clock;
 mod fitness;
-mod given_support;
+pub(crate) mod hand_over;
 mod link;
 mod pair;
 mod pause;
@@ -24,14 +29,14 @@ use types::{Feature, Instant, StoreId};
 
 use self::{clock::WallClock, fitness::Fitness, pair::OtherStore, pulse::Pulse};
 use crate::{
-    config::Config,
-    disk::version::ActiveVersion,
-    health::{
+    condition::{
         damage::Damage,
-        lease_clock::LeaseClock,
         own::{self, OwnHealth, StoreCondition},
         witness::Witnesses,
     },
+    config::Config,
+    disk::version::ActiveVersion,
+    lease::LeaseClock,
     limits::{DIGEST_INTERVAL, STORE_HEARTBEAT_INTERVAL_MAX, WEDGED_AFTER},
     mail::{LivenessMail, LogTask, RaftMail, Unreachable},
     message::{Lane, LinkReport, SleepDigest, SleepMessage, StoreHeartbeat, StoreMessage, SupportEpoch},

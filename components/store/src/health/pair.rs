@@ -1,17 +1,22 @@
 //! The state of another store, as the heartbeats of the pair show it.
+//!
+//! A link may fail in one direction, and a store may restart between two heartbeats. So a heartbeat names the run of its
+//! sender, and says what the sender has received. Raft workers get the result only when it changes, because a change may make
+//! them visit all their peers.
 
 use std::time::Duration;
 
 use actor::Now;
 use types::{Incarnation, Instant, WallTime};
 
-use super::{clock::HeardClock, given_support::GivenSupport, link::Link, pause::Failures};
+use super::{clock::HeardClock, link::Link, pause::Failures};
 use crate::{
-    health::{
+    condition::{
         fitness::{Reason, Unfitness},
         other::OtherHealth,
         own,
     },
+    lease::GivenSupport,
     limits::{STORE_HEARTBEATS_TO_TRUST_MAX, STORE_HEARTBEATS_TO_TRUST_MIN, SUSPECT_AFTER, TRUSTED_AFTER},
     message::{StoreHeartbeat, SupportEpoch, sleep::SleepDigest},
 };

@@ -1,4 +1,7 @@
 //! The failures of a store, and the pause in its leadership that grows with them.
+//!
+//! A store that has handed over its leaderships has little work, and so may look healthy at once. The pause keeps it from
+//! taking them back only to fail again.
 
 use types::Instant;
 

@@ -1,4 +1,7 @@
 //! The pulse of the raft workers: liveness sends each a question now and then, and the worker answers when it reads its mail.
+//!
+//! Store heartbeats come from another thread, and would go on while a raft worker hangs. Idle followers would then wait for
+//! its leaders for ever. So a store sends no heartbeats while one of its raft workers has not answered for too long.
 
 use std::time::Duration;
 

@@ -1,4 +1,8 @@
 //! The requests for support in store heartbeats, and their answers.
+//!
+//! This is the transport of the [lease protocol](crate::lease). An answer may be delayed for any time, so it repeats the
+//! request, and the lease counts from the time of that request. An answer to another run, or one that is older than the last,
+//! is ignored.
 
 use types::{Feature, Instant, StoreId};
 

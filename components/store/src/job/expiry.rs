@@ -22,12 +22,12 @@ use types::{Epoch, Instant, RegionId, Request, WallTime};
 
 use crate::{
     background::{Background, Job, Priority},
-    disk::{reclaim::Reclaiming, version::ActiveVersion},
-    error::{Error, Result},
-    health::{
+    condition::{
         damage::Damage,
         own::{OwnHealth, removal_time},
     },
+    disk::{reclaim::Reclaiming, version::ActiveVersion},
+    error::{Error, Result},
     ledger::Ledger,
     limits::COUNT_SLICE_BYTES,
     mail::{ApplyMail, RaftMail, RemoverMail},

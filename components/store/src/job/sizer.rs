@@ -13,9 +13,9 @@ use types::{Instant, LogPosition, Region, RegionId, SplitTrace};
 
 use crate::{
     background::{Background, Job, Priority},
+    condition::{damage::Damage, own::OwnHealth},
     disk::codec::{ApplyState, RegionRow},
     error::{Error, Result},
-    health::{damage::Damage, own::OwnHealth},
     limits::{COUNT_PARTS_MAX, COUNT_RETRY_AFTER, COUNT_SLICE_BYTES, COUNTS_ASKED_MAX},
     mail::{ApplyMail, Measured, SizeMail},
     request::{

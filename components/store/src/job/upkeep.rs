@@ -11,6 +11,7 @@ use types::Instant;
 
 use crate::{
     background::Background,
+    condition::damage::Damage,
     config::Config,
     cut::Pins,
     disk::{
@@ -18,7 +19,6 @@ use crate::{
         space::{Space, margin},
         version::ActiveVersion,
     },
-    health::damage::Damage,
     ledger::{Account, Ledger},
     limits::{
         DISK_CHECK_INTERVAL, DISK_CHECK_INTERVAL_LOW, FLUSH_INTERVAL, ROOM_WINDOW, SLOWING_WARNING_INTERVAL,

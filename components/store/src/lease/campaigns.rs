@@ -8,10 +8,11 @@ use std::collections::BTreeMap;
 
 use types::{Instant, RegionId};
 
+use super::{LeasePeer, Support};
 use crate::{
+    condition::other_stores::OtherStores,
     limits::{CLIENT_WAITS_FOR, POSTPONED_CAMPAIGN_INTERVAL},
-    peer::{Peer, other_stores::OtherStores},
-    round::RaftWorker,
+    replica::Scope,
 };
 
 #[derive(Default)]
@@ -24,19 +25,23 @@ pub(crate) struct Campaigns {
 
 impl Campaigns {
     /// Moves a peer's campaign to the end of the schedule, if it is due and cannot win.
-    pub(crate) fn postpone_if_futile(&mut self, now: Instant, peer: &mut Peer, others: &OtherStores) {
+    pub(crate) fn postpone_if_futile(
+        &mut self,
+        now: Instant,
+        peer: &mut impl LeasePeer,
+        others: &OtherStores,
+    ) {
         let is_reachable =
             |id| peer.find_store(id).is_some_and(|store| !others.health_of(store).is_unreachable());
-        if peer.region_id != RegionId::PLACEMENT && peer.group.is_campaign_futile(now, is_reachable) {
+        if peer.region_id() != RegionId::PLACEMENT && peer.group().is_campaign_futile(now, is_reachable) {
             let until = self.scheduled_until + POSTPONED_CAMPAIGN_INTERVAL;
             self.scheduled_until = until.max(now);
-            peer.group.postpone_campaign(now, self.scheduled_until);
+            peer.group_mut().postpone_campaign(now, self.scheduled_until);
         }
     }
 
-    pub(super) fn has_waiting_client(&self, now: Instant, peer: &Peer) -> bool {
-        peer.requests.as_ref().is_some_and(|requests| requests.has_any())
-            || self.awaited.get(&peer.region_id).is_some_and(|until| now < *until)
+    pub(super) fn has_waiting_client(&self, now: Instant, peer: &impl LeasePeer) -> bool {
+        peer.has_requests() || self.awaited.get(&peer.region_id()).is_some_and(|until| now < *until)
     }
 
     pub(super) fn forget_clients(&mut self, now: Instant) {
@@ -44,28 +49,27 @@ impl Campaigns {
     }
 }
 
-impl RaftWorker {
+impl Support {
     /// Looks for the leader of a region whose peer here had to refuse a request.
-    pub(crate) fn on_misdirected(&mut self, now: Instant, region_id: RegionId) {
-        let Some(peer) = self.peers.get_mut(&region_id) else { return };
-        self.support.probe_leader(peer);
-        if peer.group.leader().is_none() {
-            self.support.campaigns.awaited.insert(region_id, now + CLIENT_WAITS_FOR);
-            if peer.group.resume_campaigns(now) {
-                peer.touch(&mut self.touched);
+    pub(crate) fn on_misdirected(
+        &mut self,
+        scope: &mut Scope<'_, impl LeasePeer>,
+        now: Instant,
+        region_id: RegionId,
+    ) {
+        let Some(peer) = scope.peers.get_mut(&region_id) else { return };
+        self.probe_leader(peer);
+        if peer.group().leader().is_none() {
+            self.campaigns.awaited.insert(region_id, now + CLIENT_WAITS_FOR);
+            if peer.group_mut().resume_campaigns(now) {
+                peer.touch(scope.touched);
             }
         }
     }
 
     /// Empties the schedule, because another store has become reachable.
-    pub(crate) fn resume_campaigns(&mut self, now: Instant) {
-        self.support.campaigns.scheduled_until = Instant::ZERO;
-        self.for_each_peer(|peer| {
-            let was_postponed = peer.group.resume_campaigns(now);
-            if was_postponed && peer.contact.is_leaderless() {
-                peer.contact.hasten_question(now);
-            }
-            was_postponed
-        });
+    pub(crate) fn resume_campaigns(&mut self, scope: &mut Scope<'_, impl LeasePeer>, now: Instant) {
+        self.campaigns.scheduled_until = Instant::ZERO;
+        scope.for_each_peer(|peer| peer.resume_campaigns(now));
     }
 }

@@ -1,15 +1,19 @@
-//! The comparison of the followers without an election timer. Two stores each keep a digest of them. If the digests differ,
-//! the leaders' store sends its list, and the followers that it lacks ask for their leaders.
+//! The comparison of the followers without an election timer.
+//!
+//! A follower that has missed its release waits for a leader that does not exist. Listing all regions regularly would cost
+//! too much, so each of the two stores keeps a digest of those followers. If the digests differ, the leaders' store sends its
+//! list, and the followers that it lacks ask for their leaders. The list itself ends no promise, so an outdated one does no
+//! harm.
 
 use std::collections::BTreeMap;
 
 use types::{Instant, StoreId};
 
+use super::{LeasePeer, Support};
 use crate::{
     mail::{LivenessMail, SleepChange},
     message::{Lane, SleepMessage, Sleeper, SleeperList, StoreMessage},
-    peer::{Peer, standing::Standing},
-    round::RaftWorker,
+    replica::Scope,
     router::Router,
 };
 
@@ -29,32 +33,38 @@ impl DigestChanges {
     }
 }
 
-impl RaftWorker {
-    /// Sends the list of the regions that are led here, and whose followers on a store have no timer.
-    pub(crate) fn list_sleepers(&mut self, to: StoreId) {
-        let listed = |peer: &Peer| {
-            let term = peer.standing.fortified_from(to).or_else(|| peer.sleep.agreed_by(to))?;
-            Some(Sleeper { region_id: peer.region_id, term })
-        };
-        let sleepers: Vec<_> = self.peers.values().filter_map(|peer| listed(peer)).collect();
-        for list in SleeperList::of(self.at as u64, self.shared.router.raft.len() as u64, &sleepers) {
-            self.out.messages.push(to, Lane::Liveness, StoreMessage::Sleep(SleepMessage::Sleepers(list)));
-        }
-    }
-
+impl Support {
     /// Compares another store's list with the followers here.
-    pub(crate) fn on_list(&mut self, now: Instant, from: StoreId, list: &SleeperList) {
+    pub(crate) fn on_list(
+        &mut self,
+        scope: &mut Scope<'_, impl LeasePeer>,
+        now: Instant,
+        from: StoreId,
+        list: &SleeperList,
+    ) {
         let section =
-            self.peers.range_mut(list.section.first..).take_while(|(id, _)| **id <= list.section.last);
+            scope.peers.starting_at(list.section.first).take_while(|(id, _)| **id <= list.section.last);
         for (id, peer) in section.filter(|(id, _)| list.section.contains(**id)) {
-            if list.contains(Sleeper { region_id: *id, term: peer.group.term() }) {
+            if list.contains(Sleeper { region_id: *id, term: peer.group().term() }) {
                 continue;
             }
-            if matches!(&peer.standing, Standing::Following(it) if it.leader_store == from) {
-                self.support.probe_leader(peer);
-            } else if peer.wake_if_led_on(now, from) {
-                peer.touch(&mut self.touched);
+            if peer.fortify_state().follows(from) {
+                self.probe_leader(peer);
+            } else if peer.on_unlisted(now, from) {
+                peer.touch(scope.touched);
             }
         }
+    }
+}
+
+/// Sends the list of the regions that are led here, and whose followers on a store have no timer.
+pub(crate) fn list_sleepers(scope: &mut Scope<'_, impl LeasePeer>, worker_at: usize, to: StoreId) {
+    let sleepers: Vec<_> = scope
+        .peers
+        .values()
+        .filter_map(|peer| Some(Sleeper { region_id: peer.region_id(), term: peer.relied_on_by(to)? }))
+        .collect();
+    for list in SleeperList::of(worker_at as u64, scope.shared.router.raft.len() as u64, &sleepers) {
+        scope.out.messages.push(to, Lane::Liveness, StoreMessage::Sleep(SleepMessage::Sleepers(list)));
     }
 }

@@ -1,16 +1,20 @@
-//! The release of followers. A fortification has no timeout, so a region whose release is lost has no leader for ever.
+//! The release of followers.
+//!
+//! A fortification has no timeout. If a leader steps down while its store stays up, its followers would never campaign. So
+//! the leader's store releases them, and repeats that until they acknowledge it or their store is down. A follower with a
+//! reason for doubt asks. Only the answer frees it, never the doubt, because the leader may still serve reads on its promise.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use types::{Instant, RegionId, StoreId};
 
-use super::Support;
+use super::{FortifyState, LeasePeer, Support};
 use crate::{
+    condition::other_stores::OtherStores,
     limits::{LEADER_ASK_AFTER, RELEASE_REPEAT_INTERVAL, SLEEP_ITEMS_MAX},
     message::{Follower, Lane, ReleaseStep, StoreMessage, SupportMessage},
     outbox::Outbox,
-    peer::{Peer, other_stores::OtherStores, standing::Standing},
-    round::RaftWorker,
+    replica::Scope,
 };
 
 #[derive(Default)]
@@ -73,42 +77,48 @@ impl Releases {
 
 impl Support {
     /// Asks the leader that a peer fortifies whether it still leads. Only its answer releases the peer.
-    pub(crate) fn probe_leader(&mut self, peer: &Peer) {
-        if let Standing::Following(following) = &peer.standing
-            && self.releases.asked.insert(peer.region_id)
+    pub(crate) fn probe_leader(&mut self, peer: &impl LeasePeer) {
+        if let FortifyState::Following(following) = peer.fortify_state()
+            && self.releases.asked.insert(peer.region_id())
         {
-            let follower = Follower { region_id: peer.region_id, peer_id: peer.me.id, term: following.term };
+            let follower =
+                Follower { region_id: peer.region_id(), peer_id: peer.me().id, term: following.term };
             self.releases.push(following.leader_store, ReleaseStep::Asked, follower);
         }
     }
-}
 
-impl RaftWorker {
     /// Takes another store's step of a follower's release.
-    pub(crate) fn on_release(&mut self, now: Instant, from: StoreId, step: ReleaseStep, follower: Follower) {
+    pub(crate) fn on_release(
+        &mut self,
+        scope: &mut Scope<'_, impl LeasePeer>,
+        now: Instant,
+        from: StoreId,
+        step: ReleaseStep,
+        follower: Follower,
+    ) {
         let Follower { region_id, peer_id, term } = follower;
-        let (peer, releases) = (self.peers.get_mut(&region_id), &mut self.support.releases);
+        let (peer, releases) = (scope.peers.get_mut(&region_id), &mut self.releases);
         match step {
             ReleaseStep::Asked => {
-                if !peer.is_some_and(|peer| peer.group.reassure(peer_id, term)) {
+                if !peer.is_some_and(|peer| peer.group_mut().reassure(peer_id, term)) {
                     releases.grant(from, follower);
                 }
-                self.touch(region_id);
+                scope.touch(region_id);
             }
             ReleaseStep::Granted => {
                 releases.push(from, ReleaseStep::Acknowledged, follower);
-                let Some(peer) = peer.filter(|peer| peer.me.id == peer_id) else { return };
-                let is_believed = match &peer.standing {
-                    Standing::Following(following) if following.term == term => {
+                let Some(peer) = peer.filter(|peer| peer.me().id == peer_id) else { return };
+                let is_believed = match peer.fortify_state() {
+                    FortifyState::Following(following) if following.term == term => {
                         following.leader_store == from
                     }
-                    Standing::Following(_) | Standing::Leading(_) | Standing::Free => {
+                    FortifyState::Following(_) | FortifyState::Leading(_) | FortifyState::Free => {
                         peer.believes(now, from)
                     }
                 };
                 if is_believed {
-                    peer.group.release(now, term);
-                    self.touch(region_id);
+                    peer.group_mut().release(now, term);
+                    scope.touch(region_id);
                 }
             }
             ReleaseStep::Acknowledged => {

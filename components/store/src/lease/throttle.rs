@@ -4,18 +4,18 @@
 //! heartbeats, and so end the support again as soon as it returns. So a lapse of support lowers the limit, and from there it follows
 //! the link like a congestion window: it falls while round trips show a queue, and rises quickly while they do not.
 
-use raft::{Fortification, MessageBody};
+use raft::{Fortification, MessageBody, RaftGroup};
 use types::{Feature, Incarnation, Instant, RegionId};
 
+use super::{LeasePeer, Support};
 use crate::{
-    health::other::OtherHealth,
+    condition::other::OtherHealth,
     limits::{
         CAMPAIGNS_WITHOUT_STUCK_LINKS, STUCK_RETRIES_MAX, THROTTLE_GROWTH_PART, THROTTLE_INTERVAL,
         THROTTLE_LAPSE_FACTOR, THROTTLE_MESSAGES_MAX, THROTTLE_MESSAGES_MIN, UNSUPPORTED_MESSAGES_MAX,
     },
     message::{Lane, RaftEnvelope, StoreMessage},
-    peer::Peer,
-    round::RaftWorker,
+    replica::Scope,
 };
 
 /// A raft worker's limit for one store.
@@ -75,13 +75,12 @@ impl Throttle {
 
     fn admits(
         &mut self,
-        Peer { group, .. }: &Peer,
+        group: &RaftGroup,
         envelope: &RaftEnvelope,
         health: OtherHealth,
         is_awaited: bool,
     ) -> bool {
-        let body = &envelope.message.body;
-        if matches!(body, MessageBody::Heartbeat { .. }) {
+        if matches!(envelope.message.body, MessageBody::Heartbeat { .. }) {
             if group.has_resting_quorum() && health.link.is_stuck {
                 return take(&mut self.sent.retries, STUCK_RETRIES_MAX);
             }
@@ -92,7 +91,7 @@ impl Throttle {
             if is_fortified || (is_clear && !group.has_resting_quorum()) {
                 return true;
             }
-        } else if !matches!(body, MessageBody::VoteRequest { is_pre_vote: true, .. }) {
+        } else if !envelope.is_pre_vote() {
             return true;
         } else if health.link.is_stuck && group.campaign_count() <= CAMPAIGNS_WITHOUT_STUCK_LINKS {
             return false;
@@ -110,27 +109,26 @@ fn take(count: &mut usize, quota: usize) -> bool {
     *count <= quota
 }
 
-impl RaftWorker {
+impl Support {
     /// Drops the round's messages beyond the limits.
-    pub(super) fn throttle_messages(&mut self, now: Instant) {
-        if !self.shared.version.get().has(Feature::Support) {
+    pub(super) fn throttle_messages(&mut self, scope: &mut Scope<'_, impl LeasePeer>, now: Instant) {
+        if !scope.shared.version.get().has(Feature::Support) {
             return;
         }
-        for (to, messages) in self.out.messages.batches_in(Lane::Liveness) {
-            let (throttle, health) =
-                (self.support.throttles.entry(to).or_default(), self.others.health_of(to));
+        for (to, messages) in scope.out.messages.batches_in(Lane::Liveness) {
+            let (throttle, health) = (self.throttles.entry(to).or_default(), scope.others.health_of(to));
             throttle.advance(now, health);
             if throttle.limit(health) == usize::MAX && !health.link.is_stuck {
                 continue;
             }
             messages.retain(|message| {
                 let StoreMessage::Raft(envelope) = message else { return true };
-                self.peers.get(&envelope.region_id).is_none_or(|peer| {
+                scope.peers.get(&envelope.region_id).is_none_or(|peer| {
                     throttle.admits(
-                        peer,
+                        peer.group(),
                         envelope,
                         health,
-                        self.support.campaigns.has_waiting_client(now, peer),
+                        self.campaigns.has_waiting_client(now, peer),
                     )
                 })
             });

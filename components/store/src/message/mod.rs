@@ -60,6 +60,12 @@ pub struct RaftEnvelope {
     pub message: raft::Message,
 }
 
+impl RaftEnvelope {
+    pub(crate) fn is_pre_vote(&self) -> bool {
+        matches!(self.message.body, raft::MessageBody::VoteRequest { is_pre_vote: true, .. })
+    }
+}
+
 /// The sign of life that each store sends to each other one. The two stores of a pair number their heartbeats independently.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct StoreHeartbeat {

@@ -11,15 +11,39 @@
 
 use engine::KvEngine;
 use raft::confchange::Changer;
-use types::{ConfigurationChange, Copies, Entry, Epoch, Instant, PeerId, PeerIdentity, PeerRole, StoreId};
+use types::{
+    ConfigurationChange, Copies, Entry, Epoch, Index, Instant, PeerId, PeerIdentity, PeerRole, StoreId,
+};
 
+use super::{Context, Proposal, merge::changing};
 use crate::{
     apply::{Applier, ApplyError},
     error::{Error, Result},
     limits::CHANGE_INTERVAL,
-    operation::merge::changing,
-    peer::{Peer, operations::PeersChange},
 };
+
+/// A change that this leader drives.
+#[derive(Clone, Debug)]
+pub(crate) struct PeersChange {
+    goal: Vec<PeerIdentity>,
+    change_id: u64,
+    /// The commit index when this leader got the goal.
+    asked_at: Index,
+    /// True if this leader has proposed a step.
+    has_begun: bool,
+}
+
+impl PeersChange {
+    /// Refuses another change while the peers are being changed.
+    pub(super) fn refusal(&self, peer: &impl Context) -> Error {
+        let stage = if peer.group().configuration().is_joint() {
+            "the voters are being exchanged"
+        } else {
+            "replicas are being added, caught up or dropped"
+        };
+        Error::Changing { region_id: peer.region_id(), change_id: self.change_id, stage }
+    }
+}
 
 /// The next step towards a goal.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -90,146 +114,134 @@ fn sorted(peers: impl Iterator<Item = PeerIdentity>) -> Vec<PeerIdentity> {
     peers
 }
 
-impl Peer {
-    /// Begins a change. A change that is repeated under its id goes on, with the new goal if that differs: placement
-    /// cancels a change with the present peers as its goal. Another change is refused until this one is done.
-    pub(super) fn start_change(
-        &mut self,
-        now: Instant,
-        epoch: Option<Epoch>,
-        goal: Vec<PeerIdentity>,
-        change_id: u64,
-    ) -> Result<()> {
-        if let Some(running) = &self.operations.change {
-            if running.change_id != change_id {
-                return Err(self.changing_peers(running));
+/// Begins a change. A change that is repeated under its id goes on, with the new goal if that differs: placement
+/// cancels a change with the present peers as its goal. Another change is refused until this one is done.
+pub(super) fn start(
+    peer: &mut impl Context,
+    now: Instant,
+    epoch: Option<Epoch>,
+    goal: Vec<PeerIdentity>,
+    change_id: u64,
+) -> Result<()> {
+    if let Some(running) = peer.state().change() {
+        if running.change_id != change_id {
+            return Err(running.refusal(peer));
+        }
+        if running.goal == goal {
+            // The epoch moves with each of its steps.
+            return Ok(());
+        }
+    }
+    if let Some(region) = peer.region()
+        && (epoch.is_some_and(|epoch| epoch != region.epoch) || drops_any(peer, &goal))
+    {
+        // The goal was made for other peers: it might bring one back that was removed since.
+        return Err(Error::EpochNotMatch { current: vec![region.clone()] });
+    }
+    if let Some(proposed) = peer.state().proposed() {
+        return Err(proposed.refusal(peer.region_id()));
+    }
+    if let Some(part) = peer.state().merge.part() {
+        return Err(changing(peer.region_id(), part));
+    }
+    let change = ConfigurationChange { peers: goal.clone(), change_id };
+    change.check().map_err(|error| Error::Refused(error.to_string()))?;
+    let is_plain = goal.iter().all(|member| matches!(member.role, PeerRole::Voter | PeerRole::Learner));
+    if !is_plain {
+        return Err(Error::Refused("a goal names voters and learners only".to_owned()));
+    }
+    peer.state_mut().proposal = Some(Proposal::Peers(PeersChange {
+        goal,
+        change_id,
+        asked_at: peer.group().commit_index(),
+        has_begun: false,
+    }));
+    step(peer, now);
+    Ok(())
+}
+
+pub(super) fn transfer_leader_to_store(peer: &mut impl Context, now: Instant, to: StoreId) -> Result<()> {
+    let transferee = peer.region().and_then(|region| region.find_peer_on(to));
+    let transferee =
+        transferee.ok_or_else(|| Error::Refused(format!("the region has no replica on store {to}")))?;
+    peer.transfer_leader(now, transferee.id).map_err(|error| Error::Refused(error.to_string()))
+}
+
+/// Returns whether the last configuration in the log, applied or not, lacks one of these peers that the applied one
+/// has.
+fn drops_any(peer: &impl Context, peers: &[PeerIdentity]) -> bool {
+    let (Some(region), Some((_, last))) = (peer.region(), peer.group().configurations().last()) else {
+        return false;
+    };
+    let is_in_last = |id: PeerId| last.peers.iter().any(|member| member.id == id);
+    peers.iter().any(|member| region.find_peer(member.id).is_some() && !is_in_last(member.id))
+}
+
+/// Takes the next step of the change under way, if it can be taken now.
+pub(super) fn step(peer: &mut impl Context, now: Instant) {
+    let Some(change) = peer.state().change().cloned() else { return };
+    if !peer.is_leader() {
+        peer.state_mut().end_change();
+        return;
+    }
+    let Some((index, _)) = peer.group().configurations().last() else { return };
+    // A region that merges keeps its peers. A leader knows of a merge once it has applied the log of its
+    // predecessors.
+    let may_merge = peer.settled_term().is_none() || peer.state().merge.part().is_some();
+    if *index > peer.group().applied_index() || may_merge {
+        peer.state_mut().next_step = peer.state().next_step.min(now + CHANGE_INTERVAL);
+        return;
+    }
+    let next = next_step(peer, now, &change);
+    take_step(peer, now, &change, next);
+}
+
+fn next_step(peer: &impl Context, now: Instant, change: &PeersChange) -> SafeStep {
+    let (copies, near) =
+        (peer.copies(now, change.asked_at), peer.copies(now, change.asked_at.max(peer.near_index())));
+    let has_caught_up = |id: PeerId| near.peers.iter().any(|member| member.id == id && near.counts(member));
+    // The first voter of the goal that stays becomes the next leader.
+    let mut goal = change.goal.clone();
+    goal.sort_by_key(|member| (!copies.counts(member), !peer.would_lead(member.id)));
+    match SafeStep::towards(&goal, copies.peers, peer.me().id, has_caught_up, |id| peer.would_lead(id)) {
+        // New learners take nothing away.
+        SafeStep::Propose(peers) if peers.len() > copies.peers.len() => SafeStep::Propose(peers),
+        step @ (SafeStep::Propose(_) | SafeStep::HandOver(_)) => {
+            // Placement sends a disputed region only removals that an operator has named. A peer remembers a dispute for
+            // a while after its end, and that must not delay the repair.
+            let is_disputed = peer.is_disputed() && goal.iter().all(|member| copies.peers.contains(member));
+            Copies { is_disputed, ..copies }.check_named_change(&goal).map_or(SafeStep::Wait, |()| step)
+        }
+        step @ (SafeStep::Reached | SafeStep::Wait) => step,
+    }
+}
+
+fn take_step(peer: &mut impl Context, now: Instant, change: &PeersChange, step: SafeStep) {
+    let result = match step {
+        SafeStep::Reached => {
+            if change.has_begun {
+                let stores: Vec<_> = change.goal.iter().map(|member| member.store_id.to_string()).collect();
+                let (region, stores) = (peer.region_id().0, stores.join(", "));
+                tracing::info!(name: telemetry::EVENT, region, "region {region} is on stores {stores}");
             }
-            if running.goal == goal {
-                // The epoch moves with each of its steps.
-                return Ok(());
-            }
-        }
-        if let Some(region) = self.region()
-            && (epoch.is_some_and(|epoch| epoch != region.epoch) || self.drops_any(&goal))
-        {
-            // The goal was made for other peers: it might bring one back that was removed since.
-            return Err(Error::EpochNotMatch { current: vec![region.clone()] });
-        }
-        if let Some(proposed) = &self.operations.proposed {
-            return Err(proposed.refusal(self.region_id));
-        }
-        if let Some(part) = self.operations.merge_part() {
-            return Err(changing(self.region_id, part));
-        }
-        let change = ConfigurationChange { peers: goal.clone(), change_id };
-        change.check().map_err(|error| Error::Refused(error.to_string()))?;
-        let is_plain = goal.iter().all(|peer| matches!(peer.role, PeerRole::Voter | PeerRole::Learner));
-        if !is_plain {
-            return Err(Error::Refused("a goal names voters and learners only".to_owned()));
-        }
-        self.operations.change = Some(Box::new(PeersChange {
-            goal,
-            change_id,
-            asked_at: self.group.commit_index(),
-            has_begun: false,
-        }));
-        self.drive_change(now);
-        Ok(())
-    }
-
-    pub(super) fn transfer_leader_to_store(&mut self, now: Instant, to: StoreId) -> Result<()> {
-        let transferee = self.region().and_then(|region| region.find_peer_on(to));
-        let transferee =
-            transferee.ok_or_else(|| Error::Refused(format!("the region has no replica on store {to}")))?;
-        self.transfer_leader(now, transferee.id).map_err(|error| Error::Refused(error.to_string()))
-    }
-
-    /// Returns whether the last configuration in the log, applied or not, lacks one of these peers that the applied one
-    /// has.
-    fn drops_any(&self, peers: &[PeerIdentity]) -> bool {
-        let (Some(region), Some((_, last))) = (self.region(), self.group.configurations().last()) else {
-            return false;
-        };
-        let is_in_last = |id: PeerId| last.peers.iter().any(|peer| peer.id == id);
-        peers.iter().any(|peer| region.find_peer(peer.id).is_some() && !is_in_last(peer.id))
-    }
-
-    /// Refuses another change while the peers are being changed.
-    pub(super) fn changing_peers(&self, running: &PeersChange) -> Error {
-        let stage = if self.group.configuration().is_joint() {
-            "the voters are being exchanged"
-        } else {
-            "replicas are being added, caught up or dropped"
-        };
-        Error::Changing { region_id: self.region_id, change_id: running.change_id, stage }
-    }
-
-    /// Takes the next step of the change under way, if it can be taken now.
-    pub(super) fn drive_change(&mut self, now: Instant) {
-        let Some(change) = self.operations.change.clone() else { return };
-        if !self.is_leader() {
-            self.operations.change = None;
+            peer.state_mut().end_change();
             return;
         }
-        let Some((index, _)) = self.group.configurations().last() else { return };
-        // A region that merges keeps its peers. A leader knows of a merge once it has applied the log of its
-        // predecessors.
-        let may_merge = self.settled_term().is_none() || self.operations.merge_part().is_some();
-        if *index > self.group.applied_index() || may_merge {
-            self.operations.next_step = self.operations.next_step.min(now + CHANGE_INTERVAL);
-            return;
-        }
-        let step = self.next_step(now, &change);
-        self.take_step(now, &change, step);
-    }
-
-    fn next_step(&self, now: Instant, change: &PeersChange) -> SafeStep {
-        let (copies, near) =
-            (self.copies(now, change.asked_at), self.copies(now, change.asked_at.max(self.near_index())));
-        let has_caught_up = |id: PeerId| near.peers.iter().any(|peer| peer.id == id && near.counts(peer));
-        // The first voter of the goal that stays becomes the next leader.
-        let mut goal = change.goal.clone();
-        goal.sort_by_key(|peer| (!copies.counts(peer), !self.would_lead(peer.id)));
-        match SafeStep::towards(&goal, copies.peers, self.me.id, has_caught_up, |id| self.would_lead(id)) {
-            // New learners take nothing away.
-            SafeStep::Propose(peers) if peers.len() > copies.peers.len() => SafeStep::Propose(peers),
-            step @ (SafeStep::Propose(_) | SafeStep::HandOver(_)) => {
-                // Placement sends a disputed region only removals that an operator has named. A peer remembers a dispute for
-                // a while after its end, and that must not delay the repair.
-                let is_disputed = self.is_disputed() && goal.iter().all(|peer| copies.peers.contains(peer));
-                Copies { is_disputed, ..copies }.check_named_change(&goal).map_or(SafeStep::Wait, |()| step)
+        SafeStep::Wait => Ok(()),
+        SafeStep::HandOver(to) => peer.transfer_leader(now, to),
+        SafeStep::Propose(peers) => {
+            let proposal = ConfigurationChange { peers, change_id: change.change_id };
+            tracing::debug!(change = change.change_id, peers = ?proposal.peers, "propose replicas");
+            if let Some(Proposal::Peers(running)) = &mut peer.state_mut().proposal {
+                running.has_begun = true;
             }
-            step @ (SafeStep::Reached | SafeStep::Wait) => step,
+            peer.propose_peers(now, proposal)
         }
+    };
+    if let Err(error) = result {
+        tracing::debug!(%error, change = change.change_id, "the next step of a replica change is not possible yet: the leader tries again");
     }
-
-    fn take_step(&mut self, now: Instant, change: &PeersChange, step: SafeStep) {
-        let result = match step {
-            SafeStep::Reached => {
-                if change.has_begun {
-                    let stores: Vec<_> = change.goal.iter().map(|peer| peer.store_id.to_string()).collect();
-                    let (region, stores) = (self.region_id.0, stores.join(", "));
-                    tracing::info!(name: telemetry::EVENT, region, "region {region} is on stores {stores}");
-                }
-                self.operations.change = None;
-                return;
-            }
-            SafeStep::Wait => Ok(()),
-            SafeStep::HandOver(to) => self.transfer_leader(now, to),
-            SafeStep::Propose(peers) => {
-                let proposal = ConfigurationChange { peers, change_id: change.change_id };
-                tracing::debug!(change = change.change_id, peers = ?proposal.peers, "propose replicas");
-                if let Some(running) = &mut self.operations.change {
-                    running.has_begun = true;
-                }
-                self.group.propose_conf_change(now, proposal).map(|_| ())
-            }
-        };
-        if let Err(error) = result {
-            tracing::debug!(%error, change = change.change_id, "the next step of a replica change is not possible yet: the leader tries again");
-        }
-        self.operations.next_step = self.operations.next_step.min(now + CHANGE_INTERVAL);
-    }
+    peer.state_mut().next_step = peer.state().next_step.min(now + CHANGE_INTERVAL);
 }
 
 impl Applier {

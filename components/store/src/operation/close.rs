@@ -14,107 +14,89 @@ use engine::{EndedPeer, KvBatch};
 use kv::keys;
 use types::{Instant, Region, RegionId};
 
-use super::rows::delete_rows;
+use super::{Context, Host, Peers, rows::delete_rows};
 use crate::{
     apply::ApplyWorker,
+    condition::damage::Cause,
     error::Error,
-    health::damage::Cause,
-    mail::{ApplyMail, Closing, MergeStage, OperationMail, ReachedCommand, SnapshotStage},
+    mail::{ApplyMail, Closing, Isolation, OperationMail},
     past,
-    peer::{Peer, RoundOutput},
-    round::RaftWorker,
+    replica::{Replica, RoundOutput},
     shared::Shared,
 };
 
-impl RaftWorker {
-    /// Asks the worker of a region to close its peer.
-    pub(super) fn request_close(&mut self, region_id: RegionId, closing: Closing) {
-        let mail = OperationMail::Close(Box::new(closing));
-        self.shared.router.send_operation(region_id, mail);
-    }
-
-    pub(super) fn on_close(&mut self, region_id: RegionId, closing: Box<Closing>) {
-        match self.peers.get_mut(&region_id) {
-            Some(peer) => {
-                peer.operations.closing = Some(closing);
-                self.spare_neighbour(region_id);
-                self.touch(region_id);
-            }
-            // It has left already. The applier answers behind the earlier request.
-            None => self.close_applier(region_id, closing.closed_by),
+pub(super) fn on_close(host: &mut Host<'_, impl Peers>, region_id: RegionId, closing: Box<Closing>) {
+    match host.peers.get_mut(&region_id) {
+        Some(peer) => {
+            peer.state_mut().closing = Some(closing);
+            spare_neighbour(host, region_id);
+            host.peers.touch(region_id);
         }
-    }
-
-    /// Lets a peer leave: it has applied everything that its successor needs.
-    pub(super) fn close(&mut self, mut peer: Box<Peer>, closing: &Closing) {
-        assert!(
-            !peer.is_quarantined || closing.behind.is_none(),
-            "no merge takes the data of a peer in quarantine"
-        );
-        let region_id = peer.region_id;
-        tracing::info!(
-            region = region_id.0,
-            peer = peer.me.id.0,
-            by = closing.closed_by.0,
-            "removing this replica: its region was merged"
-        );
-        match &closing.successor {
-            // Nothing behind the last entry with an effect was or will be carried out.
-            Some(successor) => {
-                let current = vec![(**successor).clone()];
-                peer.refuse_all(&Error::EpochNotMatch { current });
-            }
-            None => peer.fail_all(),
-        }
-        peer.report_lost_leadership(&mut self.leadership_changes);
-        self.support.remove(&mut peer);
-        self.lifecycle.without_data.remove(&region_id);
-        self.lifecycle.endings.insert(region_id, peer.me.id);
-        self.close_applier(region_id, closing.closed_by);
-    }
-
-    fn close_applier(&mut self, region_id: RegionId, closed_by: RegionId) {
-        // Behind the entries that were handed over before.
-        self.out.applies.push((region_id, ApplyMail::Close { region_id, closed_by }));
-    }
-
-    /// Goes on with the change for which a peer was closed.
-    pub(super) fn on_closed(&mut self, now: Instant, region_id: RegionId, closed: RegionId) {
-        let Some(peer) = self.peers.get_mut(&region_id) else { return };
-        if matches!(peer.operations.reached.as_deref(), Some(ReachedCommand::Absorb(_))) {
-            return self.advance_merge(now, region_id, MergeStage::SourceClosed);
-        }
-        self.advance_snapshot(now, region_id, SnapshotStage::Closed(closed));
+        // It has left already. The applier answers behind the earlier request.
+        None => close_applier(host, region_id, closing.closed_by),
     }
 }
 
-impl Peer {
-    /// Brings a peer that is to be closed up to the last entry that its successor needs. The group may have lost its
-    /// other peers, so that no leader can say that the entry is committed.
-    pub(super) fn advance_closing(&mut self, now: Instant, shared: &Shared, out: &mut RoundOutput) {
-        let Some(behind) = self.operations.closing.as_ref().and_then(|closing| closing.behind) else {
-            return;
-        };
-        if self.group.commit_index() >= behind {
-            return;
-        }
-        if !self.group.conclude(now, behind) {
-            let error = format!(
-                "this store has acknowledged entry {behind} and no longer has it: was its disk restored from an older \
-                 copy?"
-            );
-            return shared
-                .damage
-                .report(self.region_id, Cause::Peer { doing: "close for a merge", error: &error });
-        }
-        out.unfinished.push(self.region_id);
-    }
+/// Lets a peer leave: it has applied everything that its successor needs.
+pub(super) fn close_peer(host: &mut Host<'_, impl Peers>, region_id: RegionId, closing: &Closing) {
+    let Some(mut peer) = host.peers.remove(&region_id) else { return };
+    assert!(
+        !peer.is_quarantined() || closing.behind.is_none(),
+        "no merge takes the data of a peer in quarantine"
+    );
 
-    /// Returns whether this peer can be closed now.
-    pub(super) fn can_close(&self, closing: &Closing) -> bool {
-        let Some(behind) = closing.behind else { return true };
-        self.group.applied_index() >= behind && self.operations.reached.is_none() && !self.is_installing()
+    tracing::info!(
+        region = region_id.0,
+        peer = peer.me().id.0,
+        by = closing.closed_by.0,
+        "removing this replica: its region was merged"
+    );
+    match &closing.successor {
+        // Nothing behind the last entry with an effect was or will be carried out.
+        Some(successor) => {
+            let current = vec![(**successor).clone()];
+            peer.refuse_all(&Error::EpochNotMatch { current });
+        }
+        None => peer.fail_all(),
     }
+    host.peers.retire(&mut peer);
+    host.lifecycle.without_data.remove(&region_id);
+    host.lifecycle.endings.insert(region_id, peer.me().id);
+    close_applier(host, region_id, closing.closed_by);
+}
+
+fn close_applier(host: &mut Host<'_, impl Peers>, region_id: RegionId, closed_by: RegionId) {
+    // Behind the entries that were handed over before.
+    host.out.applies.push((region_id, ApplyMail::Close { region_id, closed_by }));
+}
+
+/// Brings a peer that is to be closed up to the last entry that its successor needs. The group may have lost its
+/// other peers, so that no leader can say that the entry is committed.
+pub(super) fn advance(peer: &mut impl Context, now: Instant, shared: &Shared, out: &mut RoundOutput) {
+    let Some(behind) = peer.state().closing.as_ref().and_then(|closing| closing.behind) else {
+        return;
+    };
+    if peer.group().commit_index() >= behind {
+        return;
+    }
+    if !peer.conclude(now, behind) {
+        let error = format!(
+            "this store has acknowledged entry {behind} and no longer has it: was its disk restored from an older \
+                 copy?"
+        );
+        return shared
+            .damage
+            .report(peer.region_id(), Cause::Peer { doing: "close for a merge", error: &error });
+    }
+    out.unfinished.push(peer.region_id());
+}
+
+/// Returns whether this peer can be closed now.
+pub(super) fn can_close(peer: &impl Context, closing: &Closing) -> bool {
+    let Some(behind) = closing.behind else { return true };
+    peer.group().applied_index() >= behind
+        && peer.state().reached().is_none()
+        && !peer.state().is_installing()
 }
 
 impl ApplyWorker {
@@ -126,11 +108,11 @@ impl ApplyWorker {
                 read.request.responder.reply(Err(Error::ReadIndexNotReady(region_id)));
             }
         }
-        let kept = past::ranges::keep(&*self.shared.kv, self.shared.version.get(), region_id);
-        if self.shared.damage.or_damage(region_id, "keep the ranges of an absorbed region", kept).is_none() {
+        let kept = past::ranges::keep(&*self.parts.kv, self.parts.version.get(), region_id);
+        if self.parts.damage.or_damage(region_id, "keep the ranges of an absorbed region", kept).is_none() {
             return;
         }
-        self.shared.router.send_operation(closed_by, OperationMail::Closed { closed: region_id });
+        self.parts.router.send_operation(closed_by, OperationMail::Closed { closed: region_id });
     }
 }
 
@@ -147,4 +129,12 @@ pub(super) fn parse_successor(tombstone: &[u8]) -> Option<(RegionId, u64)> {
     let (id, version) = tombstone.split_at_checked(8)?;
     let number = |bytes: &[u8]| bytes.try_into().ok().map(u64::from_be_bytes);
     Some((RegionId(number(id)?), number(version)?))
+}
+
+/// Keeps the neighbour that waits to absorb a peer in quarantine from taking its data.
+pub(super) fn spare_neighbour(host: &mut Host<'_, impl Peers>, region_id: RegionId) {
+    let peer = host.peers.get_mut(&region_id).filter(|peer| peer.is_quarantined());
+    if let Some(closing) = peer.and_then(|peer| peer.state_mut().closing.take_if(|it| it.behind.is_some())) {
+        host.shared.router.send_operation(closing.closed_by, OperationMail::Isolate(Isolation::Absorbs));
+    }
 }

@@ -1,86 +1,82 @@
 //! The calls by which a peer lets the operations on its region take their steps.
+//!
+//! Some steps wait for a timer, a Ready or the applier, and get no mail of their own. The peer knows no operation by name,
+//! and calls these functions at fixed points. They run for every write, so in a peer without an operation they allocate
+//! nothing.
 
 use raft::Ready;
 use types::Instant;
 
-use crate::{
-    mail::AppliedNotice,
-    peer::{Peer, RoundOutput},
-    shared::Shared,
-};
+use super::{Context, Proposal, change_peers, close, destroy, merge, propose, snapshot, split};
+use crate::{mail::AppliedNotice, replica::RoundOutput, shared::Shared};
 
-impl Peer {
-    /// Takes the steps that are due by time.
-    pub(crate) fn tick_operations(&mut self, now: Instant) {
-        if now >= self.operations.next_step {
-            self.operations.next_step = Instant::MAX;
-            self.drive_change(now);
-        }
+/// Takes the steps that are due by time.
+pub(crate) fn tick(peer: &mut impl Context, now: Instant) {
+    if now >= peer.state().next_step {
+        peer.state_mut().next_step = Instant::MAX;
+        change_peers::step(peer, now);
     }
+}
 
-    /// Takes the steps that a Ready asks for.
-    pub(crate) fn on_operations_ready(
-        &mut self,
-        now: Instant,
-        shared: &Shared,
-        ready: &Ready,
-        out: &mut RoundOutput,
-    ) {
-        ready.snapshot_wanted.iter().for_each(|to| self.send_snapshot(now, *to, out));
-        if let Some(meta) = &ready.snapshot {
-            self.accept_snapshot(shared, meta, ready.number, out);
-        }
-        self.note_region_entries(&ready.entries);
+/// Takes the steps that a Ready asks for.
+pub(crate) fn on_ready(
+    peer: &mut impl Context,
+    now: Instant,
+    shared: &Shared,
+    ready: &Ready,
+    out: &mut RoundOutput,
+) {
+    ready.snapshot_wanted.iter().for_each(|to| snapshot::send_snapshot(peer, now, *to, out));
+    if let Some(meta) = &ready.snapshot {
+        snapshot::accept_snapshot(peer, shared, meta, ready.number, out);
     }
+    propose::note_region_entries(peer, &ready.entries);
+}
 
-    /// Takes the steps that wait for the Readies up to this number to be durable.
-    pub(crate) fn on_operations_persisted(&mut self, number: u64, out: &mut RoundOutput) {
-        self.install_recorded(number, out);
+/// Takes the steps that wait for the Readies up to this number to be durable.
+pub(crate) fn on_persisted(peer: &mut impl Context, number: u64, out: &mut RoundOutput) {
+    snapshot::install_recorded(peer, number, out);
+}
+
+/// Takes the steps that follow the Readies of a round.
+pub(crate) fn advance(peer: &mut impl Context, now: Instant, shared: &Shared, out: &mut RoundOutput) {
+    snapshot::drop_refused_snapshot(peer, shared, out);
+    if peer.operations().has_work() && !peer.is_quarantined() {
+        split::report_oversized(peer, now, &*shared.placement);
+        merge::advance(peer, now, shared, out);
+        close::advance(peer, now, shared, out);
     }
+    destroy::request_membership(peer, now, &shared.fence, out);
+}
 
-    /// Takes the steps that follow the Readies of a round.
-    pub(crate) fn advance_operations(&mut self, now: Instant, shared: &Shared, out: &mut RoundOutput) {
-        self.drop_refused_snapshot(shared, out);
-        if !self.is_quarantined {
-            self.report_oversized(now, &*shared.placement);
-            self.drive_merge(now, shared, out);
-            self.advance_closing(now, shared, out);
-        }
-        self.request_membership(now, &shared.fence, out);
+/// Takes the steps that wait for entries to be applied.
+pub(crate) fn on_applied(
+    peer: &mut impl Context,
+    now: Instant,
+    notice: AppliedNotice,
+    out: &mut RoundOutput,
+) {
+    snapshot::finish_install(peer, notice.position.index);
+    let merged = if notice.region.is_some() { merge::note_part(peer, now, out) } else { None };
+    propose::finish_command(peer, &notice);
+    if let Some(merged) = merged {
+        merge::finish(peer, merged, &notice);
     }
-
-    /// Takes the steps that wait for entries to be applied.
-    pub(crate) fn on_operations_applied(
-        &mut self,
-        now: Instant,
-        notice: AppliedNotice,
-        out: &mut RoundOutput,
-    ) {
-        self.operations.installing.take_if(|installing| installing.0 <= notice.position.index);
-        let merged = if notice.region.is_some() { self.note_merge_part(now, out) } else { None };
-        self.finish_command(&notice);
-        if let Some(merged) = merged {
-            self.finish_merge(*merged, &notice);
-        }
-        if let Some(region) = notice.region {
-            self.announce_removed(&region, out);
-            self.operations.is_removed |= self.has_joined() && region.find_peer(self.me.id).is_none();
-            self.region = Some(region);
-            self.drive_change(now);
-        }
+    if let Some(region) = notice.region {
+        destroy::on_descriptor(peer, &region, out);
+        peer.set_region(region);
+        change_peers::step(peer, now);
     }
+}
 
-    /// Leaves what only a leader drives. The next leader gets the same requests anew.
-    pub(crate) fn on_operations_leadership_lost(&mut self, now: Instant) {
-        self.operations.change = None;
-        if let Some(merge) = self.operations.waiting_merge.take() {
-            merge.responder.reply(Err(self.not_leader()));
-        }
-        if let Some(merge) = &mut self.operations.merge {
-            merge.begin_again(now);
-        }
-        if let Some(proposed) = self.operations.proposed.take() {
-            proposed.abandon();
-        }
+/// Leaves what only a leader drives. The next leader gets the same requests anew.
+pub(crate) fn on_leadership_lost(peer: &mut impl Context, now: Instant) {
+    if !peer.operations().has_work() {
+        return;
+    }
+    let not_leader = peer.not_leader();
+    peer.state_mut().merge.on_leadership_lost(now, not_leader);
+    if let Some(Proposal::Command(proposed)) = peer.state_mut().proposal.take() {
+        proposed.abandon();
     }
 }

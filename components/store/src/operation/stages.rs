@@ -1,169 +1,80 @@
-//! Operations: everything that changes the regions and peers of this store. Each operation has a room.
-//!
-//! | operation | room | cause |
-//! | --- | --- | --- |
-//! | divide a region | [`split`] | a [`RegionCommand`] in the region's log |
-//! | join two neighbours | [`merge`] | region commands in the logs of both |
-//! | change the peers of a region | [`change_peers`] | configurations in the region's log |
-//! | replace the data of a peer | [`snapshot`] | a leader that has truncated the log that the peer needs |
-//! | create a peer without data | [`create`] | a message of the region's leader |
-//! | end a peer | [`destroy`] | a configuration without the peer |
-//! | take a damaged peer out of its region | [`quarantine`] | an order of placement, or a failure of the peer |
-//! | lead without a majority, or begin a region anew | [`recovery`] | an operator's plan |
-//!
-//! The rounds of the raft workers, apply workers and the log writer know no operation by name. They call the functions
-//! of this file, which stand in the order of the stages:
-//!
-//! ```text
-//!  raft worker            log writer        apply worker               upkeep
-//!   1 propose ───────────▶ commit ─────────▶ 2 apply: stop at the command
-//!   3 record ◀───────────────── Reached ──────┘
-//!       └────────────────▶ one fsync
-//!       ◀──── Recorded ─────┘
-//!       └─────────────────── Effect ────────▶ 4 effect: one KV batch, with the mark of the record
-//!                                               └── RecordApplied ───▶ 5 flush; then the record goes, and
-//!       ◀─────────────────────── Flushed ────────────────────────────  the log of a peer that ended
-//! ```
-//!
-//! The end of a peer and a snapshot need no command, and begin at stage 3. A store that starts repeats stage 4 for
-//! every record without a mark ([`replay`]). So a crash at any moment leaves an operation either undone or done.
-//!
-//! A command without a record, such as the first steps of a merge, takes effect in stage 2. A peer whose region was
-//! absorbed ends with the record of its neighbour ([`close`]).
-//!
-//! Each room has one function with all of its stages from top to bottom: [`RaftWorker::advance_split`],
-//! [`RaftWorker::advance_merge`], [`RaftWorker::advance_snapshot`], [`RaftWorker::advance_destroy`], and `SafeStep::towards`
-//! in [`change_peers`].
-//!
-//! The stages of an operation are [mail](crate::mail), and `peer/operations.rs` has the state that a peer keeps for it.
-//!
-//! A further operation is a room and a variant of [`RegionCommand`], [`ReachedCommand`], [`Effect`] and
-//! `LifecycleChange`. The compiler then names every `match` that needs an arm.
-
-mod change_peers;
-mod close;
-mod create;
-mod destroy;
-mod merge;
-mod peer;
-mod propose;
-pub(crate) mod quarantine;
-mod recovery;
-pub(crate) mod replay;
-mod rows;
-pub(crate) mod snapshot;
-mod split;
+//! The five [stages](super) that all operations share, in their order. Each passes its mail on to the operation that it concerns.
 
 use actor::Now;
 use bytes::Bytes;
 use engine::{KvEngine, LifecycleChange, LifecycleRecord, LogBatch};
-use types::{
-    Entry, EntryKind, Goal, Index, LogPosition, MergeCommand, MergeStep, Region, RegionCommand, RegionId,
-};
+use types::{Entry, EntryKind, Goal, Instant, LogPosition, MergeCommand, MergeStep, RegionCommand, RegionId};
 
-use self::rows::clearing;
-pub(crate) use self::{
-    destroy::{Trash, ending_peers},
-    replay::{last_sequence, replay},
-    snapshot::delete_stray_files,
+use super::{
+    Context, Host, Peers, change_peers, check, close, destroy, merge, propose, quarantine, recovery,
+    rows::clearing, snapshot, split,
 };
 use crate::{
     apply::{Applier, ApplyError, ApplyWorker},
     disk::codec,
-    error::{Error, Result},
+    error::Error,
     mail::{
-        AbsorbDraft, ApplyMail, DestroyStage, Effect, Merge, MergeStage, OperationMail, ReachedCommand,
-        SnapshotMail, SplitDraft, SplitStage,
+        AbsorbDraft, DestroyStage, Effect, Merge, MergeStage, OperationMail, ReachedCommand, SnapshotMail,
+        SnapshotStage, SplitDraft, SplitStage,
     },
     merge_part::MergePart,
+    replica::Replica,
     request::admin::{AdminAction, AdminRequest},
-    round::RaftWorker,
     router::Router,
 };
 
-/// Returns the name of a command: a caller that repeats it gets the same answer.
-fn change_id_of(command: &RegionCommand) -> u64 {
-    match command {
-        RegionCommand::Split(split) => split.change_id,
-        RegionCommand::Merge(merge) => merge.change_id,
-        RegionCommand::Digest(digest) => digest.began.0,
-    }
-}
-
-/// Refuses a command that the region cannot carry out. The leader asks before it proposes the command, and every applier
-/// asks again, for the region may have changed in between. `part` is the region's part in a merge.
-fn check(command: &RegionCommand, region: &Region, part: Option<&MergePart>) -> Result<()> {
-    match (command, part) {
-        (RegionCommand::Merge(merge), _) => merge::check(merge, region, part),
-        (RegionCommand::Digest(_), _) => Ok(()),
-        (RegionCommand::Split(_), Some(part)) => Err(merge::changing(region.id, part)),
-        (RegionCommand::Split(split), None) => split::check(split, region),
-    }
-}
-
 // Stage 1: a request becomes a command, or configurations, in the region's log.
 
-impl RaftWorker {
-    fn on_admin(&mut self, now: Now, AdminRequest { region_id, action, responder }: AdminRequest) {
-        let store_id = self.shared.ident.store_id;
-        self.touch(region_id);
-        let Some(peer) = self.peers.get_mut(&region_id) else {
-            return responder.reply(Err(Error::RegionNotFound(region_id)));
-        };
-        // A dispute lasts until an operator ends it, and must not cost heartbeats all that time.
-        if !matches!(action, AdminAction::Dispute) {
-            peer.probe(now.monotonic);
+fn on_admin(
+    host: &mut Host<'_, impl Peers>,
+    now: Now,
+    AdminRequest { region_id, action, responder }: AdminRequest,
+) {
+    let store_id = host.shared.ident.store_id;
+    host.peers.touch(region_id);
+    let Some(peer) = host.peers.get_mut(&region_id) else {
+        return responder.reply(Err(Error::RegionNotFound(region_id)));
+    };
+    // A dispute lasts until an operator ends it, and must not cost heartbeats all that time.
+    if !matches!(action, AdminAction::Dispute) {
+        peer.probe(now.monotonic);
+    }
+    // Splits and merges check the epoch themselves: a repeated one belongs to an earlier epoch, and is answered all the same.
+    match (action, peer.check_leads(store_id, None)) {
+        (AdminAction::DestroyPeer(region), _) => {
+            destroy::step(host, now.monotonic, region_id, DestroyStage::Ordered(Box::new(region), responder));
         }
-        // Splits and merges check the epoch themselves: a repeated one belongs to an earlier epoch, and is answered all the same.
-        match (action, peer.check_leads(store_id, None)) {
-            (AdminAction::DestroyPeer(region), _) => {
-                self.advance_destroy(
-                    now.monotonic,
-                    region_id,
-                    DestroyStage::Ordered(Box::new(region), responder),
-                );
-            }
-            (AdminAction::ConfirmAbsorbed, _) => {
-                self.advance_destroy(now.monotonic, region_id, DestroyStage::Absorbed(responder));
-            }
-            (AdminAction::Quarantine(peer_id), _) => {
-                responder.reply(self.on_quarantine(now.monotonic, region_id, peer_id))
-            }
-            (AdminAction::Dispute, _) => {
-                self.note_dispute(region_id);
-                responder.reply(Ok(()));
-            }
-            (_, Err(error)) => responder.reply(Err(error)),
-            (AdminAction::Digest(command), Ok(())) => {
-                responder.reply(peer.propose_digest(now.monotonic, command, &self.shared))
-            }
-            (AdminAction::Split(split), Ok(())) => {
-                self.advance_split(now, region_id, SplitStage::Requested(Box::new(split), responder));
-            }
-            (AdminAction::Goal { goal: Goal::Absorb(source_id, source_epoch), epoch, change_id }, Ok(())) => {
-                let merge = Merge {
-                    change_id,
-                    epoch: epoch.unwrap_or_else(|| peer.epoch()),
-                    source_id,
-                    source_epoch,
-                };
-                self.advance_merge(
-                    now.monotonic,
-                    region_id,
-                    MergeStage::Requested(Box::new(merge), responder),
-                );
-            }
-            (
-                AdminAction::Goal { goal: Goal::Leader(to) | Goal::PeersAndLeader(_, to), epoch, .. },
-                Ok(()),
-            ) => {
-                let led = peer.check_leads(store_id, epoch);
-                responder.reply(led.and_then(|()| peer.transfer_leader_to_store(now.monotonic, to)));
-            }
-            (AdminAction::Goal { goal: Goal::Peers(peers), epoch, change_id }, Ok(())) => {
-                let led = peer.check_leads(store_id, epoch);
-                responder.reply(led.and_then(|()| peer.start_change(now.monotonic, epoch, peers, change_id)));
-            }
+        (AdminAction::ConfirmAbsorbed, _) => {
+            destroy::step(host, now.monotonic, region_id, DestroyStage::Absorbed(responder));
+        }
+        (AdminAction::Quarantine(peer_id), _) => {
+            responder.reply(quarantine::on_quarantine(host, now.monotonic, region_id, peer_id))
+        }
+        (AdminAction::Dispute, _) => {
+            host.peers.note_dispute(region_id, host.out);
+            responder.reply(Ok(()));
+        }
+        (_, Err(error)) => responder.reply(Err(error)),
+        (AdminAction::Digest(command), Ok(())) => {
+            responder.reply(propose::propose_digest(peer, now.monotonic, command, host.shared))
+        }
+        (AdminAction::Split(split), Ok(())) => {
+            split::step(host, now, region_id, SplitStage::Requested(Box::new(split), responder));
+        }
+        (AdminAction::Goal { goal: Goal::Absorb(source_id, source_epoch), epoch, change_id }, Ok(())) => {
+            let merge =
+                Merge { change_id, epoch: epoch.unwrap_or_else(|| peer.epoch()), source_id, source_epoch };
+            merge::step(host, now.monotonic, region_id, MergeStage::Requested(Box::new(merge), responder));
+        }
+        (AdminAction::Goal { goal: Goal::Leader(to) | Goal::PeersAndLeader(_, to), epoch, .. }, Ok(())) => {
+            let led = peer.check_leads(store_id, epoch);
+            responder
+                .reply(led.and_then(|()| change_peers::transfer_leader_to_store(peer, now.monotonic, to)));
+        }
+        (AdminAction::Goal { goal: Goal::Peers(peers), epoch, change_id }, Ok(())) => {
+            let led = peer.check_leads(store_id, epoch);
+            responder
+                .reply(led.and_then(|()| change_peers::start(peer, now.monotonic, epoch, peers, change_id)));
         }
     }
 }
@@ -212,86 +123,69 @@ impl Applier {
 
 // Stage 3: the raft worker records the change, and waits until the record is durable.
 
-impl RaftWorker {
-    pub(crate) fn on_operation(&mut self, now: Now, region_id: RegionId, mail: OperationMail) {
-        match mail {
-            OperationMail::Admin(request) => self.on_admin(now, request),
-            OperationMail::Reached { position, command } => {
-                self.on_reached(now, region_id, position, command);
-            }
-            OperationMail::Split(stage) => self.advance_split(now, region_id, stage),
-            OperationMail::Merge(stage) => self.advance_merge(now.monotonic, region_id, stage),
-            OperationMail::Snapshot(stage) => self.advance_snapshot(now.monotonic, region_id, stage),
-            OperationMail::Destroy(stage) => self.advance_destroy(now.monotonic, region_id, stage),
-            OperationMail::Close(closing) => self.on_close(region_id, closing),
-            OperationMail::Closed { closed } => self.on_closed(now.monotonic, region_id, closed),
-            OperationMail::Force { absent } => self.on_force(now, region_id, &absent),
-            OperationMail::Bootstrap(region) => self.on_bootstrap(*region),
-            OperationMail::Isolate(cause) => self.on_isolate(now.monotonic, region_id, cause),
+pub(crate) fn step(host: &mut Host<'_, impl Peers>, now: Now, region_id: RegionId, mail: OperationMail) {
+    match mail {
+        OperationMail::Admin(request) => on_admin(host, now, request),
+        OperationMail::Reached { position, command } => {
+            on_reached(host, now, region_id, position, command);
         }
+        OperationMail::Split(stage) => split::step(host, now, region_id, stage),
+        OperationMail::Merge(stage) => merge::step(host, now.monotonic, region_id, stage),
+        OperationMail::Snapshot(stage) => snapshot::step(host, now.monotonic, region_id, stage),
+        OperationMail::Destroy(stage) => destroy::step(host, now.monotonic, region_id, stage),
+        OperationMail::Close(closing) => close::on_close(host, region_id, closing),
+        OperationMail::Closed { closed } => on_closed(host, now.monotonic, region_id, closed),
+        OperationMail::Force { absent } => recovery::on_force(host, now, region_id, &absent),
+        OperationMail::Bootstrap(region) => recovery::on_bootstrap(host, *region),
+        OperationMail::Isolate(cause) => quarantine::on_isolate(host, now.monotonic, region_id, cause),
     }
+}
 
-    fn on_reached(
-        &mut self,
-        now: Now,
-        region_id: RegionId,
-        position: LogPosition,
-        command: Box<ReachedCommand>,
-    ) {
-        let Some(peer) = self.peers.get_mut(&region_id) else { return };
-        if peer.has_undecided_snapshot() {
-            // Raft decides in this round whether the snapshot replaces the log that holds the command.
-            let mail = OperationMail::Reached { position, command };
-            return self.shared.router.send_operation(region_id, mail);
-        }
-        // Behind a snapshot that was accepted meanwhile the applier begins anew.
-        if peer.is_installing() || peer.group.truncated().index >= position.index {
-            return;
-        }
-        if !self.shared.meta.begin_change(region_id) {
-            // The snapshot of a neighbour is about to end this peer, unless Raft refuses it in this round.
-            let mail = OperationMail::Reached { position, command };
-            return self.shared.router.send_operation(region_id, mail);
-        }
-        match *command {
-            ReachedCommand::Split(draft) => {
-                self.advance_split(now, region_id, SplitStage::Reached(Box::new(draft)))
-            }
-            ReachedCommand::Absorb(draft) => {
-                self.advance_merge(now.monotonic, region_id, MergeStage::Reached(Box::new(draft)))
-            }
-            ReachedCommand::Recorded => {}
-        }
+fn on_reached(
+    host: &mut Host<'_, impl Peers>,
+    now: Now,
+    region_id: RegionId,
+    position: LogPosition,
+    command: Box<ReachedCommand>,
+) {
+    let Some(peer) = host.peers.get_mut(&region_id) else { return };
+    if peer.state().has_undecided_snapshot() {
+        // Raft decides in this round whether the snapshot replaces the log that holds the command.
+        let mail = OperationMail::Reached { position, command };
+        return host.shared.router.send_operation(region_id, mail);
     }
+    // Behind a snapshot that was accepted meanwhile the applier begins anew.
+    if peer.state().is_installing() || peer.group().truncated().index >= position.index {
+        return;
+    }
+    if !host.shared.directory.begin_change(region_id) {
+        // The snapshot of a neighbour is about to end this peer, unless Raft refuses it in this round.
+        let mail = OperationMail::Reached { position, command };
+        return host.shared.router.send_operation(region_id, mail);
+    }
+    match *command {
+        ReachedCommand::Split(draft) => {
+            split::step(host, now, region_id, SplitStage::Reached(Box::new(draft)))
+        }
+        ReachedCommand::Absorb(draft) => {
+            merge::step(host, now.monotonic, region_id, MergeStage::Reached(Box::new(draft)))
+        }
+        ReachedCommand::Recorded => {}
+    }
+}
 
-    /// Ends a peer that has nothing under way any more.
-    pub(crate) fn end_peer(&mut self, now: types::Instant, region_id: RegionId) {
-        self.advance_destroy(now, region_id, DestroyStage::Idle);
+/// Goes on with the change for which a peer was closed.
+fn on_closed(host: &mut Host<'_, impl Peers>, now: Instant, region_id: RegionId, closed: RegionId) {
+    let Some(peer) = host.peers.get_mut(&region_id) else { return };
+    if matches!(peer.state().reached(), Some(ReachedCommand::Absorb(_))) {
+        return merge::step(host, now, region_id, MergeStage::SourceClosed);
     }
+    snapshot::step(host, now, region_id, SnapshotStage::Closed(closed));
+}
 
-    /// Adds a record to the round's log batch. Its effect follows once the record is durable.
-    fn record(
-        &mut self,
-        region_id: RegionId,
-        cause: Option<(RegionId, Index)>,
-        change: LifecycleChange,
-        effect: impl FnOnce(LifecycleRecord) -> Effect,
-    ) {
-        let record = LifecycleRecord { sequence: self.shared.next_record(), cause, change };
-        self.out.recorded.push(record.sequence);
-        self.out.batch.records.push(record.clone());
-        self.out.is_synced = true;
-        self.lifecycle.effects.insert(record.sequence, (region_id, effect(record)));
-    }
-
-    /// Hands the effects of durable records to the appliers.
-    pub(crate) fn on_recorded(&mut self, sequences: &[u64]) {
-        for sequence in sequences {
-            if let Some((region_id, effect)) = self.lifecycle.effects.remove(sequence) {
-                self.out.applies.push((region_id, ApplyMail::Effect(Box::new(effect))));
-            }
-        }
-    }
+/// Ends a peer that has nothing under way any more.
+pub(crate) fn end_peer(host: &mut Host<'_, impl Peers>, now: Instant, region_id: RegionId) {
+    destroy::step(host, now, region_id, DestroyStage::Idle);
 }
 
 // Stage 4: the applier writes the effect.
@@ -313,28 +207,18 @@ impl ApplyWorker {
 /// Adds to `batch` the removal of a record whose effect is flushed, and of the log that goes with it.
 pub(crate) fn remove_record(record: &LifecycleRecord, batch: &mut LogBatch) {
     batch.records_removed.push(record.sequence);
-    match &record.change {
-        LifecycleChange::Destroy { region_id, .. } => batch.writes.push(clearing(*region_id)),
-        LifecycleChange::Merge { source, .. } => batch.writes.push(clearing(source.region_id)),
-        LifecycleChange::Snapshot { ended, .. } => {
-            batch.writes.extend(ended.iter().map(|ended| clearing(ended.region_id)));
-        }
-        LifecycleChange::Create { .. } | LifecycleChange::Split { .. } => {}
-    }
+    batch
+        .writes
+        .extend(destroy::ended_by(&record.change).into_iter().map(|(region_id, _)| clearing(region_id)));
 }
 
 /// Tells the actors that waited for the flush of a record's effect.
 pub(crate) fn finish_record(record: LifecycleRecord, router: &Router) {
-    let end = |region_id, peer_id| {
+    let ended = destroy::ended_by(&record.change);
+    if let LifecycleChange::Snapshot { files, .. } = record.change {
+        router.snapshot.send(SnapshotMail::Finished { files });
+    }
+    for (region_id, peer_id) in ended {
         router.send_operation(region_id, OperationMail::Destroy(DestroyStage::Flushed(peer_id)));
-    };
-    match record.change {
-        LifecycleChange::Snapshot { files, ended, .. } => {
-            router.snapshot.send(SnapshotMail::Finished { files });
-            ended.into_iter().for_each(|ended| end(ended.region_id, ended.peer_id));
-        }
-        LifecycleChange::Destroy { region_id, peer_id, .. } => end(region_id, peer_id),
-        LifecycleChange::Merge { source, .. } => end(source.region_id, source.peer_id),
-        LifecycleChange::Create { .. } | LifecycleChange::Split { .. } => {}
     }
 }

@@ -8,9 +8,9 @@ use kv::keys;
 use types::{ClusterVersion, Feature, KeyRange, RegionId, SplitTrace};
 
 use crate::{
+    condition::damage::{Cause, is_damage},
     disk::codec::{self, RegionRow},
     handle::Store,
-    health::damage::{Cause, is_damage},
 };
 
 impl Store {

@@ -4,15 +4,19 @@
 //! it. Else each peer keeps a few for followers that are briefly behind, and a leader keeps more. Both have bounds of count,
 //! size and age, so that no log grows for ever. A peer that is further behind gets a snapshot.
 
+use std::collections::BTreeSet;
+
 use engine::LogWrite;
-use types::{Entry, Index, Instant, LogPosition};
+use types::{Entry, Index, Instant, LogPosition, RegionId};
 
 use super::{
-    Peer, RoundOutput,
+    Peer,
     log_age::{Bounds, LogAge},
 };
 use crate::{
+    isolate::Isolator,
     limits::{LOG_KEPT_AGE, LOG_KEPT_BYTES_MAX, LOG_LAG_AGE, LOG_LAG_BYTES_MAX, LOG_TRUNCATE_BYTES_MIN},
+    replica::{Members, Replica, RoundOutput},
     shared::Shared,
 };
 
@@ -78,7 +82,7 @@ impl Peer {
             .or_else(|| self.group.position(target))
             .or_else(|| {
                 let read = shared.log.read_entries(self.region_id, target, target, usize::MAX);
-                read.map_err(|error| shared.on_unreadable_log(self.region_id, &error))
+                read.map_err(|error| Isolator::new(shared).on_unreadable_log(self.region_id, &error))
                     .ok()?
                     .first()
                     .map(Entry::position)
@@ -143,5 +147,18 @@ impl Peer {
 
     fn log_bytes_up_to(&self, index: Index) -> u64 {
         self.log_age.as_ref().map_or(0, |age| age.bytes_up_to(index))
+    }
+
+    /// Puts this peer among those with a log to truncate, once.
+    pub(crate) fn note_log(&mut self, with_log: &mut BTreeSet<RegionId>) {
+        if self.has_log() && !std::mem::replace(&mut self.is_log_noted, true) {
+            with_log.insert(self.region_id);
+        }
+    }
+
+    /// Does the same after the worker has emptied that set.
+    pub(crate) fn note_log_again(&mut self, with_log: &mut BTreeSet<RegionId>) {
+        self.is_log_noted = false;
+        self.note_log(with_log);
     }
 }

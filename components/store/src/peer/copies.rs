@@ -5,16 +5,14 @@ use raft::{Message, MessageBody, Replication};
 use types::{Copies, CopyFacts, Index, Instant, Objection, PeerId, PeerIdentity, PeerRole};
 
 use super::{Peer, shows_log};
-use crate::limits::{CAUGHT_UP_ENTRIES, SILENT_AFTER};
+use crate::{
+    condition::other_stores::AvoidedStores,
+    limits::{CAUGHT_UP_ENTRIES, SILENT_AFTER},
+    replica::{Members, Replica},
+};
 
-impl Peer {
-    /// Returns the copies of the configuration in force, without regard to a dispute. `asked_at` is the commit index at the time
-    /// of the question.
-    pub(crate) fn copies(
-        &self,
-        now: Instant,
-        asked_at: Index,
-    ) -> Copies<'_, impl Fn(&PeerIdentity) -> CopyFacts> {
+impl Members for Peer {
+    fn copies(&self, now: Instant, asked_at: Index) -> Copies<'_, impl Fn(&PeerIdentity) -> CopyFacts> {
         let (others, due) = (self.group.status().peers, asked_at.max(self.due_index()));
         let facts = move |peer: &PeerIdentity| {
             // The status lacks only the leader itself, and peers that are still to be added.
@@ -33,13 +31,12 @@ impl Peer {
         Copies { peers, is_disputed: false, facts }
     }
 
-    /// Returns whether a voter's copy does not count, or the region has too few to outlive a failure.
-    pub(crate) fn lacks_copies(&self, now: Instant) -> bool {
+    fn lacks_copies(&self, now: Instant) -> bool {
         let copies = self.copies(now, Index(0));
         copies.count() < copies.peers.iter().filter(|peer| peer.role == PeerRole::Voter).count().max(3)
     }
 
-    pub(crate) fn check_split(&self, now: Instant) -> Result<(), Objection> {
+    fn check_split(&self, now: Instant) -> Result<(), Objection> {
         let copies = self.copies(now, Index(0));
         // A leader that has just woken has no recent answers, so the heartbeats between the stores decide.
         let facts = |peer: &PeerIdentity| CopyFacts {
@@ -49,21 +46,40 @@ impl Peer {
         Copies { peers: copies.peers, is_disputed: self.is_disputed(), facts }.check_split()
     }
 
-    pub(crate) fn set_disputed(&mut self, is_disputed: bool) {
-        self.hints.get_or_insert_default().is_disputed = is_disputed;
-    }
-
-    /// Returns whether the copies differ. A snapshot could then replace the only right one, so voters catch up by the log.
-    pub(crate) fn is_disputed(&self) -> bool {
+    fn is_disputed(&self) -> bool {
         self.hints.iter().any(|hints| hints.is_disputed)
     }
 
-    /// Returns whether a snapshot would replace a voter's copy in a dispute. A voter that has missed a split has no copy to lose,
-    /// and the majority may need it.
-    pub(crate) fn keeps_copy_of(&self, id: PeerId) -> bool {
+    fn keeps_copy_of(&self, id: PeerId) -> bool {
         self.is_disputed()
             && self.group.configuration().is_voter(id)
             && self.hints.iter().all(|hints| !hints.empty_peers.contains(&id))
+    }
+
+    fn near_index(&self) -> Index {
+        Index(self.group.commit_index().0.saturating_sub(CAUGHT_UP_ENTRIES))
+    }
+
+    fn is_in_quarantine(&self, id: PeerId) -> bool {
+        if id == self.me.id {
+            self.is_quarantined
+        } else {
+            self.hints.iter().any(|hints| hints.quarantined.contains(&id))
+        }
+    }
+
+    fn would_lead(&self, id: PeerId) -> bool {
+        let AvoidedStores { unreachable, unfit } = &*self.avoided;
+        !self.is_in_quarantine(id)
+            && self
+                .find_store(id)
+                .is_none_or(|store| !unreachable.contains(&store) && !unfit.contains(&store))
+    }
+}
+
+impl Peer {
+    pub(crate) fn set_disputed(&mut self, is_disputed: bool) {
+        self.hints.get_or_insert_default().is_disputed = is_disputed;
     }
 
     pub(super) fn note_empty_peer(&mut self, Message { from, body, .. }: &Message) {
@@ -72,20 +88,6 @@ impl Peer {
         if is_empty || shows_log(body) {
             hints.empty_peers.retain(|id| id != from && self.group.configuration().is_voter(*id));
             hints.empty_peers.extend(is_empty.then_some(*from));
-        }
-    }
-
-    /// Returns the index that a peer needs if writes are about to wait for it.
-    pub(crate) fn near_index(&self) -> Index {
-        Index(self.group.commit_index().0.saturating_sub(CAUGHT_UP_ENTRIES))
-    }
-
-    /// Returns whether this peer is in quarantine, or another one by its last message.
-    pub(crate) fn is_in_quarantine(&self, id: PeerId) -> bool {
-        if id == self.me.id {
-            self.is_quarantined
-        } else {
-            self.hints.iter().any(|hints| hints.quarantined.contains(&id))
         }
     }
 

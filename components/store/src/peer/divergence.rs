@@ -9,17 +9,11 @@ use raft::Ready;
 use types::PeerId;
 
 use super::Peer;
-use crate::{health::damage::Cause, shared::Shared};
+use crate::{condition::damage::Cause, shared::Shared};
 
 impl Peer {
     pub(crate) fn has_diverged_from(&self, id: PeerId) -> bool {
         self.hints.iter().any(|hints| hints.diverged_from.is_some_and(|(leader, _)| leader == id))
-    }
-
-    /// Returns whether a snapshot of this peer would overwrite a log that may be the right one.
-    pub(crate) fn keeps_log_from(&self, id: PeerId) -> bool {
-        self.has_diverged_from(id)
-            || self.hints.iter().any(|hints| hints.diverged_from.is_some() && hints.is_contradicted)
     }
 
     pub(super) fn note_divergence(&mut self, shared: &Shared, ready: &Ready) {

@@ -1,26 +1,21 @@
 //! One peer: a region's replica on this store, as its raft worker sees it.
 //!
 //! `proposals.rs` takes writes, `reads.rs` takes reads, and `ready.rs` carries out what Raft
-//! decides. Operations on the region have a room of their own (`operation/`), and so has support (`round/support/`).
+//! decides. Only this folder can name the fields of a peer. Other mechanisms keep their state in one of them, and act through
+//! [traits](crate::replica), which `operations.rs` and `leases.rs` implement.
 
 mod compaction;
-pub(crate) mod contact;
 mod copies;
 mod divergence;
-mod fitness;
+mod leases;
 mod log_age;
-pub(crate) mod operations;
-pub(crate) mod other_stores;
+mod operations;
 mod proposals;
 mod reads;
 mod ready;
 mod report;
-pub(crate) mod rest;
-pub(crate) mod sleep;
-pub(crate) mod standing;
-mod start;
+mod space;
 mod strangers;
-mod transfer;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -28,33 +23,22 @@ use std::{
 };
 
 use actor::Now;
-use raft::{MessageBody, RaftGroup, Role};
+use raft::{MessageBody, RaftGroup};
 use telemetry::names;
-use types::{Epoch, Index, Instant, KeyRange, PeerId, PeerIdentity, Region, RegionId, StoreId, Term};
+use types::{Index, Instant, KeyRange, PeerId, PeerIdentity, Region, RegionId, StoreId, Term};
 
-pub(crate) use self::{
-    compaction::LogRoom,
-    proposals::ProposedCounts,
-    ready::RoundOutput,
-    start::{PeerStart, behaviour, options},
-    transfer::AvoidedStores,
-};
-use self::{
-    contact::LastHeard,
-    log_age::LogAge,
-    operations::Operations,
-    proposals::Proposals,
-    reads::WaitingReads,
-    report::Reported,
-    rest::Rest,
-    sleep::{AwakeTimes, Sleep},
-    standing::Standing,
-};
+pub(crate) use self::{compaction::LogRoom, proposals::ProposedCounts};
+use self::{log_age::LogAge, proposals::Proposals, reads::WaitingReads, report::Reported};
 use crate::{
+    compat::{self, AwakeTimes, Sleep},
+    condition::other_stores::AvoidedStores,
     error::{Error, Result},
-    limits::CONTACTS_MAX,
+    lease::{FortifyState, IdleState},
+    limits::{CONTACTS_MAX, STRANGER_WAIT},
     mail::AppliedNotice,
     message::RaftEnvelope,
+    operation::{self, Context, Notes, Operations},
+    replica::{Driven, LastHeard, PeerStart, Replica, RoundOutput},
     request::{
         RequestContext,
         check::{check_peer, check_term_and_epoch},
@@ -66,17 +50,17 @@ use crate::{
 ///
 /// A store holds tens of thousands of them, most of which sleep. So parts that few peers need at any time are in boxes.
 pub(crate) struct Peer {
-    pub(crate) region_id: RegionId,
+    region_id: RegionId,
     /// This store's peer, with the role in the last configuration of its log.
-    pub(crate) me: PeerIdentity,
-    pub(crate) group: RaftGroup,
-    pub(crate) view: Arc<RegionView>,
+    me: PeerIdentity,
+    group: RaftGroup,
+    view: Arc<RegionView>,
     /// The applied descriptor; `None` before the first snapshot.
-    pub(crate) region: Option<Arc<Region>>,
+    region: Option<Arc<Region>>,
     /// Peers that have shown a log in this run, so that messages to them need not name the region's range.
     answered: Box<[PeerId]>,
-    pub(crate) avoided: Arc<AvoidedStores>,
-    pub(crate) hints: Option<Box<Hints>>,
+    avoided: Arc<AvoidedStores>,
+    hints: Option<Box<Hints>>,
     /// The term of the last applied entry.
     applied_term: Term,
     /// The last index that was written to the log engine.
@@ -86,39 +70,34 @@ pub(crate) struct Peer {
     /// The index up to which every peer has the log, as leaders have told.
     replicated_index: Index,
     /// True while the worker has this peer among those with a log to truncate.
-    pub(crate) is_log_noted: bool,
-    pub(crate) requests: Option<Box<Requests>>,
-    pub(crate) operations: Operations,
-    pub(crate) contact: LastHeard,
+    is_log_noted: bool,
+    requests: Option<Box<Requests>>,
+    operations: Operations,
+    contact: LastHeard,
     /// The last report of this leadership to placement.
     reported: Option<Box<Reported>>,
-    pub(crate) standing: Standing,
-    pub(crate) rest: Rest,
-    pub(crate) sleep: Sleep,
+    fortify: FortifyState,
+    idle: IdleState,
+    /// Sleep by agreement, below cluster version 3.
+    compat: Sleep,
     /// True if the peer is damaged. It keeps a log, and neither applies nor serves.
-    pub(crate) is_quarantined: bool,
+    is_quarantined: bool,
     /// True while this peer is in the round's list.
-    pub(crate) is_touched: bool,
+    is_touched: bool,
     /// The time at which the worker's timers have this peer.
-    pub(crate) scheduled: Instant,
+    scheduled: Instant,
 }
 
 /// Facts about the region that messages have named and the log does not hold.
 #[derive(Default)]
-pub(crate) struct Hints {
+struct Hints {
     /// Peers that no configuration of the log names (such as a leader that this log does not know yet), by their
     /// stores.
-    pub(crate) contacts: BTreeMap<StoreId, PeerIdentity>,
-    /// Stores that say that they have applied a configuration without this peer.
-    pub(crate) removal_confirmations: Vec<StoreId>,
-    /// True if placement has said that the region has ended in a merge.
-    pub(crate) is_absorbed: bool,
+    contacts: BTreeMap<StoreId, PeerIdentity>,
     /// The peers whose stores need the range to create them.
-    pub(crate) range_requests: BTreeSet<PeerId>,
+    range_requests: BTreeSet<PeerId>,
     /// The other peers that are in quarantine.
     quarantined: Vec<PeerId>,
-    /// The time from which an ordered quarantine of this peer waits no longer for the applier.
-    pub(crate) quarantine_due: Option<Instant>,
     /// The leader whose log differs from this one, with its term.
     diverged_from: Option<(PeerId, Term)>,
     /// True if that leader lacks an entry which is committed here.
@@ -128,13 +107,14 @@ pub(crate) struct Hints {
     empty_peers: Vec<PeerId>,
     /// The keys of the region, as the messages that created this peer named them; used until the peer has a descriptor.
     range: Option<KeyRange>,
+    notes: Notes,
 }
 
 /// The pending requests of clients. Allocated with the first request; it stays until the peer sleeps.
 #[derive(Default)]
-pub(crate) struct Requests {
-    pub(crate) proposals: Proposals,
-    pub(crate) reads: WaitingReads,
+struct Requests {
+    proposals: Proposals,
+    reads: WaitingReads,
 }
 
 impl Requests {
@@ -187,27 +167,12 @@ impl Peer {
             operations: Operations::new(start.last_command),
             contact: LastHeard::new(now),
             reported: None,
-            standing: Standing::Free,
-            rest: Rest::Unchecked,
-            sleep: Sleep::new(now),
+            fortify: FortifyState::Free,
+            idle: IdleState::Unchecked,
+            compat: Sleep::new(now),
             is_quarantined: false,
             is_touched: false,
             scheduled: Instant::MAX,
-        }
-    }
-
-    pub(crate) fn is_leader(&self) -> bool {
-        self.group.role() == Role::Leader
-    }
-
-    pub(crate) fn region(&self) -> Option<&Region> {
-        self.region.as_deref()
-    }
-
-    /// Puts this peer into the round's list, once.
-    pub(crate) fn touch(&mut self, touched: &mut Vec<RegionId>) {
-        if !std::mem::replace(&mut self.is_touched, true) {
-            touched.push(self.region_id);
         }
     }
 
@@ -217,24 +182,16 @@ impl Peer {
             || self.requests.as_ref().is_some_and(|requests| !requests.proposals.waiting.is_empty())
     }
 
-    /// Returns whether this peer has work that Raft does not know of.
-    pub(crate) fn has_work(&self) -> bool {
-        self.operations.has_work()
-            || self.is_quarantined
-            || self.region.is_none()
-            || self.requests.as_ref().is_some_and(|requests| requests.has_any())
-    }
-
     /// Returns the time at which this peer needs a round even without mail; never while it sleeps.
     pub(crate) fn deadline(&self, awake_times: Option<AwakeTimes>) -> Instant {
         if self.is_quarantined {
-            return self.question_due().min(self.group.deadline());
+            return operation::question_due(self).min(self.group.deadline());
         }
-        let rest = awake_times.map_or(Instant::MAX, |times| self.sleep_deadline(times));
-        if self.sleep.is_asleep() && self.group.is_asleep() {
+        let rest = awake_times.map_or(Instant::MAX, |times| compat::deadline(self, times));
+        if self.compat.is_asleep() && self.group.is_asleep() {
             return Instant::MAX;
         }
-        let question = if self.expects_silence() { Instant::MAX } else { self.question_due() };
+        let question = if self.expects_silence() { Instant::MAX } else { operation::question_due(self) };
         let requests =
             self.requests.as_ref().map_or(Instant::MAX, |requests| requests.deadline(self.region_id));
         let soonest = self.group.deadline().min(self.operations.deadline()).min(requests);
@@ -248,7 +205,7 @@ impl Peer {
             requests.reads.expire(now.monotonic, self.region_id);
             requests.proposals.expire(now.monotonic);
         }
-        self.tick_operations(now.monotonic);
+        operation::tick(self, now.monotonic);
     }
 
     /// Takes a message from another store's peer. Returns whether the Raft group has got it.
@@ -305,7 +262,7 @@ impl Peer {
         if let Some(requests) = &mut self.requests {
             requests.proposals.waiting.on_applied(notice.position.index);
         }
-        self.on_operations_applied(now.monotonic, notice, out);
+        operation::on_applied(self, now.monotonic, notice, out);
     }
 
     /// Checks the address of a client's request, in the order of [`Error`]'s variants.
@@ -318,77 +275,11 @@ impl Peer {
         check_term_and_epoch(self.group.term(), region, context)
     }
 
-    /// Checks that this peer leads its region, at `epoch` if one is given.
-    pub(crate) fn check_leads(&self, store_id: StoreId, epoch: Option<Epoch>) -> Result<()> {
-        let context = RequestContext { region_id: self.region_id, epoch, ..RequestContext::default() };
-        self.check_context(store_id, &context)
-    }
-
-    pub(crate) fn not_leader(&self) -> Error {
-        Error::NotLeader { region_id: self.region_id, leader: self.leader_identity() }
-    }
-
-    /// Returns the leader with its store, where both are known.
-    pub(crate) fn leader_identity(&self) -> Option<PeerIdentity> {
-        self.group.leader().filter(|_| !self.is_quarantined).and_then(|id| self.find_identity(id))
-    }
-
-    /// Returns the store of a peer, by the configurations in the log, else by the messages that came from it.
-    pub(crate) fn find_store(&self, id: PeerId) -> Option<StoreId> {
-        self.find_identity(id).map(|peer| peer.store_id)
-    }
-
-    pub(crate) fn find_identity(&self, id: PeerId) -> Option<PeerIdentity> {
-        if id == self.me.id {
-            return Some(self.me);
-        }
-        let heard = || self.hints.iter().flat_map(|hints| hints.contacts.values());
-        self.find_named(id).or_else(|| heard().find(|peer| peer.id == id).copied())
-    }
-
     /// Returns a peer of the region by the newest configuration of the log that names it.
     fn find_named(&self, id: PeerId) -> Option<PeerIdentity> {
         let configurations = self.group.configurations();
         let mut peers = configurations.iter().rev().flat_map(|(_, change)| &change.peers);
         peers.find(|peer| peer.id == id).copied()
-    }
-
-    /// Remembers the store of a peer that the log may not know. A store has one peer of a region at a time.
-    pub(crate) fn note_sender(&mut self, from: PeerIdentity) {
-        let contacts = &mut self.hints.get_or_insert_default().contacts;
-        if contacts.get(&from.store_id) == Some(&from) {
-            return;
-        }
-        contacts.retain(|_, known| known.id != from.id);
-        if contacts.len() >= CONTACTS_MAX {
-            contacts.pop_first();
-        }
-        contacts.insert(from.store_id, from);
-    }
-
-    /// Frees the memory that a sleeping peer does not need: buffers for future work, and hints that its log confirms.
-    pub(crate) fn shrink(&mut self) {
-        self.log_age.iter_mut().for_each(|age| age.shrink());
-        // It has no work: all of them are answered.
-        self.requests = None;
-        self.sleep.shrink();
-        let known = self.group.configurations();
-        let is_named =
-            |id: PeerId| known.iter().any(|(_, change)| change.peers.iter().any(|peer| peer.id == id));
-        if let Some(hints) = &mut self.hints {
-            hints.range.take_if(|_| self.region.is_some());
-            hints.contacts.retain(|_, known| !is_named(known.id));
-            hints.quarantined.retain(|id| is_named(*id));
-            // The leader that sleeps counts on this peer.
-            hints.removal_confirmations = Vec::new();
-        }
-        self.hints.take_if(|hints| {
-            hints.range.is_none()
-                && hints.diverged_from.is_none()
-                && !hints.is_disputed
-                && hints.contacts.is_empty()
-                && hints.quarantined.is_empty()
-        });
     }
 
     pub(crate) fn has_answered(&self, id: PeerId) -> bool {
@@ -404,18 +295,12 @@ impl Peer {
         }
     }
 
-    /// Returns the term in which this peer leads with every entry of earlier terms applied, if it does.
-    pub(crate) fn settled_term(&self) -> Option<Term> {
-        (self.is_leader() && !self.is_quarantined && self.applied_term == self.group.term())
-            .then(|| self.group.term())
-    }
-
     pub(crate) fn check_invariants(&self) {
         self.group.check_invariants();
-        assert_eq!(self.group.is_asleep(), self.sleep.is_asleep(), "peer and group sleep and wake together");
+        assert_eq!(self.group.is_asleep(), self.compat.is_asleep(), "peer and group sleep and wake together");
         assert_eq!(
             self.group.is_fortifying(),
-            self.standing.is_following(),
+            self.fortify.is_following(),
             "a withdrawal finds each fortifying peer"
         );
         if self.is_asleep() {
@@ -425,6 +310,107 @@ impl Peer {
         assert!(self.written_index >= self.group.persisted_index(), "durable entries were written");
         if let Some(region) = &self.region {
             assert_eq!(region.id, self.region_id, "a peer keeps its region");
+        }
+    }
+
+    pub(crate) fn is_asleep(&self) -> bool {
+        matches!(self.idle, IdleState::Asleep) || self.compat.is_asleep()
+    }
+
+    pub(crate) fn is_touched(&self) -> bool {
+        self.is_touched
+    }
+
+    /// Moves this peer's timer. One that fires once in vain costs less than one that moves with each message, so only an earlier
+    /// deadline moves it.
+    pub(crate) fn schedule(&mut self, deadline: Instant, timers: &mut BTreeSet<(Instant, RegionId)>) {
+        if deadline < self.scheduled {
+            timers.remove(&(self.scheduled, self.region_id));
+            self.scheduled = deadline;
+            timers.insert((deadline, self.region_id));
+        }
+    }
+
+    /// Takes a timer that has fired. Returns false if it is out of date.
+    pub(crate) fn take_timer(&mut self, at: Instant) -> bool {
+        let is_current = self.scheduled == at;
+        if is_current {
+            self.scheduled = Instant::MAX;
+        }
+        is_current
+    }
+
+    /// Takes the stores that should get no leadership.
+    pub(crate) fn avoid(&mut self, stores: &Arc<AvoidedStores>) {
+        self.avoided = Arc::clone(stores);
+    }
+}
+
+impl Replica for Peer {
+    fn region_id(&self) -> RegionId {
+        self.region_id
+    }
+
+    fn me(&self) -> PeerIdentity {
+        self.me
+    }
+
+    fn group(&self) -> &RaftGroup {
+        &self.group
+    }
+
+    fn view(&self) -> &RegionView {
+        &self.view
+    }
+
+    fn contact(&self) -> &LastHeard {
+        &self.contact
+    }
+
+    fn is_quarantined(&self) -> bool {
+        self.is_quarantined
+    }
+
+    fn region(&self) -> Option<&Region> {
+        self.region.as_deref()
+    }
+
+    fn find_identity(&self, id: PeerId) -> Option<PeerIdentity> {
+        if id == self.me.id {
+            return Some(self.me);
+        }
+        self.find_named(id).or_else(|| self.senders().find(|peer| peer.id == id).copied())
+    }
+
+    fn settled_term(&self) -> Option<Term> {
+        (self.is_leader() && !self.is_quarantined && self.applied_term == self.group.term())
+            .then(|| self.group.term())
+    }
+
+    fn has_work(&self) -> bool {
+        self.operations.has_work()
+            || self.is_quarantined
+            || self.region.is_none()
+            || self.requests.as_ref().is_some_and(|requests| requests.has_any())
+    }
+
+    fn believes(&self, now: Instant, store: StoreId) -> bool {
+        let mut members = self.group.configurations().iter().flat_map(|(_, change)| &change.peers);
+        members.any(|member| member.store_id == store)
+            || self.region.is_none()
+            || self.leader_identity().is_some_and(|leader| leader.store_id == store)
+            || self.time_without_leader(now) >= STRANGER_WAIT
+    }
+}
+
+impl Driven for Peer {
+    fn group_mut(&mut self) -> &mut RaftGroup {
+        &mut self.group
+    }
+
+    fn touch(&mut self, touched: &mut Vec<RegionId>) {
+        if !std::mem::replace(&mut self.is_touched, true) {
+            touched.push(self.region_id);
         }
     }
 }

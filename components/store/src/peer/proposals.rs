@@ -16,13 +16,14 @@ use super::{Peer, Requests};
 use crate::{
     admission::{
         policy::Overload,
-        write_queue::{QueuedWrite, Turn, WriteQueue},
+        write_queue::{Batch, QueuedWrite, WriteQueue},
     },
     disk::codec,
     error::{Error, Result, from_invalid, from_kv},
     ledger::{Account, Reservation},
     limits::{ENTRY_JOINED_BYTES_MAX, LEDGER_PART, SETTLE_TIMEOUT},
     mail::InFlight,
+    replica::Replica,
     request::{Admitted, Responder},
     shared::Shared,
     stages::StageTimes,
@@ -235,16 +236,16 @@ impl Peer {
             return;
         }
         if !shared.version.get().has(Feature::Support) {
-            self.sleep.note_request(now.monotonic);
+            self.compat.note_request(now.monotonic);
         }
-        let turn = queue.take_turn(now.monotonic, self.region_id);
-        let (write_count, size_bytes) = (turn.len(), turn.iter().map(|write| write.size_bytes).sum());
-        let mut turn = turn.into_iter().peekable();
+        let batch = queue.take_batch(now.monotonic, self.region_id);
+        let (write_count, size_bytes) = (batch.len(), batch.iter().map(|write| write.size_bytes).sum());
+        let mut batch = batch.into_iter().peekable();
         let index_before = self.group.last().index;
         let part = usize::try_from(shared.ledger.limit_bytes() / LEDGER_PART).unwrap_or(usize::MAX);
         let joined_bytes_max = ENTRY_JOINED_BYTES_MAX.min(part);
-        while let Some(first) = turn.next() {
-            let joined = join(first, &mut turn, joined_bytes_max);
+        while let Some(first) = batch.next() {
+            let joined = join(first, &mut batch, joined_bytes_max);
             self.propose(now, joined, shared);
         }
         let last_index = self.group.last().index;
@@ -253,7 +254,7 @@ impl Peer {
         if let Some(Requests { proposals, .. }) = self.requests.as_deref_mut()
             && last_index > index_before
         {
-            proposals.waiting.on_proposed(Turn {
+            proposals.waiting.on_proposed(Batch {
                 last_index,
                 proposed_at: now.monotonic,
                 write_count,

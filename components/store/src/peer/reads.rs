@@ -9,6 +9,7 @@ use super::Peer;
 use crate::{
     error::Error,
     limits::{READ_INDEX_TIMEOUT, WAITING_READS_MAX},
+    replica::Replica,
     request::{
         PendingRead,
         read::{ConfirmedRead, ReadProof},
@@ -58,7 +59,7 @@ impl Peer {
             read.request.responder.reply(Err(Error::ReadIndexNotReady(self.region_id)));
             return;
         }
-        self.sleep.note_request(now);
+        self.compat.note_request(now);
         reads.last_id += 1;
         reads.waiting.insert(reads.last_id, (read, now + READ_INDEX_TIMEOUT));
         self.group.read_index(now, reads.last_id);

@@ -1,44 +1,31 @@
 //! The results of one peer's Raft group in a round: messages, log writes and committed entries.
+//!
+//! Raft does no I/O, and describes its needs as a `Ready`. Carrying out each one by itself would cost an fsync per region, so
+//! the peer only sorts its parts into the batches of the round. Messages that promise durability travel with the log batch,
+//! and the applier gets only entries that are committed and durable here.
 
 use std::sync::Arc;
 
 use actor::Now;
-use engine::{LogBatch, LogWrite, RaftState};
+use engine::LogWrite;
 use raft::{LogReader, NotInMemory, Ready, RoleChange};
-use types::{Entry, Feature, Index, Instant, LogPosition, RegionId};
+use types::{Entry, Feature, Index, Instant, KeyRange, LogPosition, PeerId, RegionId};
 
-use super::{Peer, other_stores::OtherStores};
+use super::Peer;
 use crate::{
-    lease::LeaseView,
+    condition::other_stores::OtherStores,
+    isolate::Isolator,
+    lease,
     ledger::Account,
-    limits::{READIES_PER_ROUND_MAX, REREAD_BYTES_MAX},
+    limits::{READIES_PER_ROUND_MAX, REREAD_BYTES_MAX, UNREQUESTED_RANGE_BYTES_MAX},
     mail::{ApplyMail, CommittedEntries},
     message::RaftEnvelope,
+    operation::{self, Context},
     outbox::Outbox,
-    router::OperationOutbox,
+    replica::{Replica, RoundOutput},
     shared::Shared,
+    view::lease::LeaseView,
 };
-
-/// The output of one round of a raft worker: one batch for each next stage, however many regions it touched.
-#[derive(Default)]
-pub(crate) struct RoundOutput {
-    /// Sent at once.
-    pub(crate) messages: Outbox,
-    pub(crate) batch: LogBatch,
-    /// True if something in `batch` must be durable before it is acknowledged.
-    pub(crate) is_synced: bool,
-    /// The newest Ready of each region in `batch`.
-    pub(crate) persisted: Vec<(RegionId, u64)>,
-    /// The sequences of the lifecycle records in `batch` that a region waits for.
-    pub(crate) recorded: Vec<u64>,
-    /// Sent once `batch` is durable.
-    pub(crate) messages_after_persist: Outbox,
-    /// Mail to the apply workers, in order.
-    pub(crate) applies: Vec<(RegionId, ApplyMail)>,
-    pub(crate) operations: OperationOutbox,
-    /// Regions with more Readies than one round takes.
-    pub(crate) unfinished: Vec<RegionId>,
-}
 
 /// The log of one region on disk, for entries that its group no longer holds in memory.
 struct EngineLog<'a> {
@@ -106,7 +93,7 @@ impl Peer {
             let mut log = EngineLog { shared, region_id: self.region_id, failure: None };
             let ready = self.group.ready(now.monotonic, &mut log);
             if let Some(failure) = log.failure {
-                shared.on_unreadable_log(self.region_id, &failure);
+                Isolator::new(shared).on_unreadable_log(self.region_id, &failure);
             }
             self.on_ready(now.monotonic, shared, others, ready, out);
         }
@@ -114,7 +101,7 @@ impl Peer {
             out.unfinished.push(self.region_id);
         }
         self.group.release_entries(shared.ledger.is_tight());
-        self.advance_operations(now.monotonic, shared, out);
+        operation::advance(self, now.monotonic, shared, out);
     }
 
     fn on_ready(
@@ -151,7 +138,7 @@ impl Peer {
                     .push((self.region_id, ApplyMail::Await { region_id: self.region_id, index, read }));
             }
         }
-        self.on_operations_ready(now, shared, &ready, out);
+        operation::on_ready(self, now, shared, &ready, out);
         for lost in &ready.memory_lost {
             tracing::error!(
                 region = self.region_id.0,
@@ -215,7 +202,7 @@ impl Peer {
         if let Some(requests) = &mut self.requests {
             requests.proposals.on_durable(now, self.group.persisted_index());
         }
-        self.on_operations_persisted(number, out);
+        operation::on_persisted(self, number, out);
     }
 
     fn hand_over_committed(&mut self, now: Instant, entries: Vec<Entry>, out: &mut RoundOutput) {
@@ -246,9 +233,9 @@ impl Peer {
             if let Some(requests) = &mut self.requests {
                 requests.proposals.on_leadership_lost(now, &not_leader);
             }
-            self.on_operations_leadership_lost(now);
+            operation::on_leadership_lost(self, now);
         }
-        self.sleep.stay_awake(now);
+        self.compat.stay_awake(now);
     }
 
     fn send(
@@ -272,27 +259,17 @@ impl Peer {
             replicated_index,
             is_quarantined: self.is_quarantined,
             sync_mark: None,
-            support_epoch: self.support_epoch(&message, others.health_of(to.store_id)),
+            support_epoch: lease::support_epoch(self, &message, others.health_of(to.store_id)),
             message,
         });
     }
 
-    /// Returns the state that a start needs to load this peer.
-    pub(crate) fn raft_state(&self) -> RaftState {
-        RaftState {
-            peer_id: self.me.id,
-            hard_state: self.group.hard_state(),
-            truncated: self.group.truncated(),
-            last: self.group.last(),
-            configurations: self.group.configurations().to_vec(),
-        }
-    }
-
-    /// Updates the view that other threads read, before anything of this round leaves the store.
+    /// Ends the peer's round. Updates the view that other threads read, before anything of this round leaves the store.
     pub(crate) fn publish(&mut self, now: Instant, wall_lead_ms: impl Fn(Instant) -> i64) {
+        self.is_touched = false;
         self.refresh_identity();
         // A removed peer hears of no new leader: it must not send clients to the old one for ever.
-        let leader = self.leader_identity().filter(|_| !self.contact.is_leaderless());
+        let leader = self.leader_identity().filter(|_| !self.contact.is_leaderless);
         let term = self.group.term();
         let commit_index = self.group.commit_index();
         let applied_index = self.group.applied_index();
@@ -303,10 +280,10 @@ impl Peer {
         });
         let changes = self.group.configurations().iter().rev().map(|(index, _)| *index);
         let blocked = changes.into_iter().find(|index| *index > applied_index && *index <= commit_index);
-        let blocked = blocked.max(self.blocking_region_entry());
+        let blocked = blocked.max(self.operations.settle(applied_index, commit_index));
         let (me, last, is_asleep) = (self.me, self.group.last(), self.is_asleep());
         let overload = self.judge_overload(now);
-        let supporters = self.supporters();
+        let supporters = lease::supporters(self);
         self.view.update(|view| {
             view.peer = me;
             view.overload = overload;
@@ -341,5 +318,17 @@ impl Peer {
         {
             self.me = *me;
         }
+    }
+
+    /// Returns the range for a message to a peer that may not exist yet. A long one goes only on request: followers seldom hear of
+    /// each other, so their votes would fill a narrow link just when it has lost a heartbeat.
+    fn range_for(&mut self, to: PeerId, shared: &Shared) -> Option<KeyRange> {
+        if self.has_answered(to) {
+            return None;
+        }
+        let range = self.range();
+        let is_short = range.start_key.len() + range.end_key.len() <= UNREQUESTED_RANGE_BYTES_MAX;
+        let is_requested = self.hints.as_mut().is_some_and(|hints| hints.range_requests.remove(&to));
+        (is_short || is_requested || !shared.version.get().has(Feature::RangeRequests)).then_some(range)
     }
 }

@@ -13,6 +13,7 @@ use super::Peer;
 use crate::{
     limits::{COMMIT_OVERDUE_AFTER, PEER_DOWN_AFTER, REPORT_LOOK_INTERVAL},
     ports::LeadChanges,
+    replica::Replica,
 };
 
 /// The last report of a leadership.
@@ -147,7 +148,7 @@ impl Peer {
     /// Returns the peers that have not been heard for long, and those whose log is far behind, each in order of id. A
     /// new leader still probes for the ends of the other logs; that is no sign of trouble.
     fn troubled_peers(&self, now: Instant, since: Instant, commits: Commits) -> (Vec<PeerId>, Vec<PeerId>) {
-        if let Some(absent) = self.sleep.absent_stores() {
+        if let Some(absent) = self.compat.absent_stores() {
             // A sleeping leader hears no other peer. The peers that are down are those that have not agreed to the
             // sleep.
             let is_absent = |id: &PeerId| self.find_store(*id).is_some_and(|store| absent.contains(&store));

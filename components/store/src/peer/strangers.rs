@@ -2,23 +2,18 @@
 //!
 //! In plain Raft a peer follows any sender with a higher term, because it may have missed the entry that added the sender. So
 //! one faulty store could depose every leader and replace the data of every region. Here a peer believes a stranger only
-//! after it has heard no leader for [`STRANGER_WAIT`]. A true new leader has deposed the old one, so that time does come.
+//! after it has heard no leader for [`STRANGER_WAIT`](crate::limits::STRANGER_WAIT).
+//! A true new leader has deposed the old one, so that time does come.
 
-use types::{Instant, StoreId};
+use std::time::Duration;
+
+use raft::{Message, MessageBody};
+use types::Instant;
 
 use super::Peer;
-use crate::{limits::STRANGER_WAIT, message::RaftEnvelope, view::ViewState};
+use crate::{condition::other_stores::OtherStores, message::RaftEnvelope, operation::Context};
 
 impl Peer {
-    /// Returns whether this peer takes messages from a store now. A peer without data knows no members yet.
-    pub(crate) fn believes(&self, now: Instant, store: StoreId) -> bool {
-        let mut members = self.group.configurations().iter().flat_map(|(_, change)| &change.peers);
-        members.any(|member| member.store_id == store)
-            || self.region.is_none()
-            || self.leader_identity().is_some_and(|leader| leader.store_id == store)
-            || self.time_without_leader(now) >= STRANGER_WAIT
-    }
-
     /// Drops a stranger's message. A sleeping peer wakes for a higher term, to find out whether its leader still leads.
     pub(super) fn refuse_stranger(&mut self, now: Instant, envelope: &RaftEnvelope) {
         metrics::counter!(telemetry::names::RAFT_MESSAGES_REFUSED, "reason" => "stranger").increment(1);
@@ -26,13 +21,32 @@ impl Peer {
             self.group.wake(now);
         }
     }
-}
 
-impl ViewState {
-    /// Returns whether the peer takes a snapshot from a store. A stranger's heartbeats come first, and make it the leader
-    /// here once the peer believes them.
-    pub(crate) fn believes(&self, store: StoreId) -> bool {
-        self.region.as_ref().is_none_or(|region| region.find_peer_on(store).is_some())
-            || self.leader.is_some_and(|leader| leader.store_id == store)
+    /// Notes a message that only a leader sends: it shows that the region has this peer.
+    pub(super) fn note_contact(&mut self, now: Instant, message: &Message) {
+        let is_of_leader = matches!(message.body, MessageBody::Append { .. } | MessageBody::Heartbeat { .. });
+        // A peer in quarantine applies no removal and no merge, so it keeps asking.
+        if is_of_leader && !self.is_quarantined && message.term >= self.group.term() {
+            self.contact.renew(now);
+            // A leader that waits for agreements may fall asleep the next moment: it has not shown itself awake.
+            if !self.group.is_fortifying()
+                && !matches!(message.body, MessageBody::Heartbeat { offers_sleep: true, .. })
+            {
+                self.compat.note_leader(now);
+            }
+        }
+    }
+
+    pub(super) fn time_without_leader(&self, now: Instant) -> Duration {
+        if self.expects_silence() { Duration::ZERO } else { now.since(self.contact.led_at) }
+    }
+
+    /// Returns whether a message asks a sleeping peer for an election that the region does not need: the sender was cut
+    /// off, and its store is not yet trusted to be back. Once it is, the leader wakes for it. Until then a flapping
+    /// link would wake every region again and again.
+    pub(crate) fn is_premature(&self, others: &OtherStores, envelope: &RaftEnvelope) -> bool {
+        envelope.is_pre_vote()
+            && (self.compat.is_asleep() || self.group.is_fortifying() || self.group.is_quiet())
+            && !others.health_of(envelope.from.store_id).is_live
     }
 }

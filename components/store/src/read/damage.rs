@@ -3,8 +3,8 @@
 use types::{PeerRole, Region};
 
 use crate::{
+    condition::damage::Damage,
     error::{Error, from_kv},
-    health::damage::Damage,
 };
 
 impl Damage {

@@ -13,11 +13,11 @@ use actor::{Now, Worker};
 use kv::read::{Budget, ReadScope};
 use types::{Answer, Instant};
 
-use super::deletions::report_deletions;
+use super::{Parts, deletions::report_deletions};
 use crate::{
     admission::waiting::drop_request,
+    condition::damage::Damage,
     error::{Error, Result},
-    health::damage::Damage,
     limits::{LONG_READ_TIME_MAX, READ_SLICE_BYTES},
     load::Tally,
     mail::{Assigned, LongRead},
@@ -26,7 +26,7 @@ use crate::{
 
 /// The actor that may wait for the disk.
 pub(crate) struct DiskReader {
-    shared: Arc<Shared>,
+    parts: Parts,
     step_count: Arc<AtomicU64>,
     /// In the order of their turns.
     reads: VecDeque<Assigned>,
@@ -40,17 +40,17 @@ impl Worker for DiskReader {
     fn round(&mut self, now: Now, mail: &mut Vec<Assigned>) {
         if let Some(Assigned { read, .. }) = mail.first() {
             let passed_on = read.ends_by - LONG_READ_TIME_MAX;
-            self.shared.background.note_wait(now.monotonic, now.monotonic.since(passed_on));
+            self.parts.background.note_wait(now.monotonic, now.monotonic.since(passed_on));
         }
         self.reads.extend(mail.drain(..));
         let mut budget = Budget::counted(READ_SLICE_BYTES, Arc::clone(&self.step_count));
         while !budget.is_spent()
             && let Some(Assigned { read, _load }) = self.reads.pop_front()
         {
-            let unfinished = read.take_turn(now.monotonic, &mut budget, &self.shared, &mut self.load);
+            let unfinished = read.read_slice(now.monotonic, &mut budget, &self.parts, &mut self.load);
             self.reads.extend(unfinished.map(|read| Assigned { read, _load }));
         }
-        self.load.hand_in(&self.shared.loads);
+        self.load.hand_in(&self.parts.loads);
     }
 
     fn deadline(&self) -> Option<Instant> {
@@ -59,9 +59,9 @@ impl Worker for DiskReader {
 }
 
 impl DiskReader {
-    pub(crate) fn new(shared: Arc<Shared>, at: usize) -> DiskReader {
+    pub(crate) fn new(shared: &Shared, at: usize) -> DiskReader {
         let step_count = Arc::clone(&shared.router.disk_readers.step_counts[at]);
-        DiskReader { shared, step_count, reads: VecDeque::new(), load: Tally::default() }
+        DiskReader { parts: Parts::of(shared), step_count, reads: VecDeque::new(), load: Tally::default() }
     }
 }
 
@@ -77,11 +77,11 @@ impl LongRead {
     }
 
     /// Works until the budget is spent. Returns the read unless it is answered.
-    fn take_turn(
+    fn read_slice(
         mut self,
         now: Instant,
         budget: &mut Budget,
-        shared: &Shared,
+        parts: &Parts,
         load: &mut Tally,
     ) -> Option<LongRead> {
         if self.responder.has_left() || self.awaited_until <= now {
@@ -90,9 +90,9 @@ impl LongRead {
             self.responder
                 .reply(Err(Error::late("the read took too long: ask for fewer keys or a smaller range")));
         } else {
-            let advanced = self.advance(budget, &shared.damage);
+            let advanced = self.advance(budget, &parts.damage);
             // After each slice, because the deletions may be too many for the read to end.
-            report_deletions(self.region.id, &self.reading, shared);
+            report_deletions(self.region.id, &self.reading, parts);
             match advanced {
                 Ok(Some(answer)) => {
                     drop(self.room);

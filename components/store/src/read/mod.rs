@@ -25,12 +25,12 @@ mod damage;
 mod deletions;
 mod long;
 mod replica;
-mod shown;
+mod round_snapshot;
 
 use std::sync::{Arc, atomic::Ordering};
 
-use actor::{Now, Worker};
-use engine::KvSnapshot;
+use actor::{Clock, Now, Worker};
+use engine::{KvEngine, KvSnapshot, StoreIdent};
 use kv::{
     RegionTime,
     read::{Budget, ReadScope, Reading},
@@ -40,34 +40,55 @@ use telemetry::names;
 use types::{Index, Instant, Region, Token, txn::TxnQuery};
 
 pub(crate) use self::long::DiskReader;
-use self::{deletions::report_deletions, replica::find_own_route, shown::Shown};
+use self::{deletions::report_deletions, replica::find_own_route, round_snapshot::RoundSnapshot};
 use crate::{
     admission::{
         policy::awaited_until,
         read_queue::ReadQueue,
         waiting::{drop_request, is_awaited},
     },
+    background::Background,
+    condition::{
+        damage::Damage,
+        own::{OwnHealth, wall_lead_ms},
+    },
+    disk::version::ActiveVersion,
     error::{Error, Result},
-    health::own::{OwnHealth, wall_lead_ms},
-    lease::LeaseView,
-    ledger::Account,
+    ledger::{Account, Ledger},
     limits::{
         LEASE_WALL_GAIN_MAX_MS, LONG_READ_TIME_MAX, READ_SLICE_BYTES, READS_PER_ROUND_MAX, SHORT_READ_BYTES,
     },
-    load::Tally,
+    load::{Loads, Tally},
     mail::{ApplyMail, LongRead, RaftMail},
     request::{
         PendingRead, ReadRequest, RequestContext,
         check::{check_peer, check_term_and_epoch, no_peer},
         read::{ConfirmedRead, ReadMail, ReadProof},
     },
-    shared::Shared,
-    view::{RegionView, ViewState},
+    router::Router,
+    shared::{Shared, parts},
+    txn::Txns,
+    view::{RegionView, ViewState, Views, lease::LeaseView},
 };
+
+parts! {
+    background: Background,
+    clock: dyn Clock,
+    damage: Damage,
+    health: OwnHealth,
+    kv: dyn KvEngine,
+    ledger: Ledger,
+    loads: Loads,
+    router: Router,
+    txns: Txns,
+    version: ActiveVersion,
+    views: Views,
+}
 
 pub(crate) struct ReadWorker {
     at: usize,
-    shared: Arc<Shared>,
+    parts: Parts,
+    ident: StoreIdent,
     queue: ReadQueue,
     /// Reads of the round whose data is applied. They share one engine snapshot.
     ready: Vec<Ready>,
@@ -118,17 +139,17 @@ impl Worker for ReadWorker {
         }
         self.queue.expire(now.monotonic);
         // 2. Route reads: under the lease, behind an index, or through a quorum.
-        self.take_turn(now);
+        self.take_batch(now);
         let is_overloaded = self.queue.judge_overload(now.monotonic);
-        self.shared.router.is_read_overloaded[self.at].store(is_overloaded, Ordering::Relaxed);
+        self.parts.router.is_read_overloaded[self.at].store(is_overloaded, Ordering::Relaxed);
         // 3. Answer what memory can answer at once, and pass the rest on.
         if !self.ready.is_empty() {
             self.answer_ready();
         }
         if !self.long.is_empty() {
-            self.shared.router.disk_readers.send(std::mem::take(&mut self.long));
+            self.parts.router.disk_readers.send(std::mem::take(&mut self.long));
         }
-        self.load.hand_in(&self.shared.loads);
+        self.load.hand_in(&self.parts.loads);
     }
 
     fn deadline(&self) -> Option<Instant> {
@@ -137,7 +158,7 @@ impl Worker for ReadWorker {
 }
 
 impl ReadWorker {
-    pub(crate) fn new(at: usize, shared: Arc<Shared>) -> ReadWorker {
+    pub(crate) fn new(at: usize, shared: &Shared) -> ReadWorker {
         let (queue, long) = (ReadQueue::default(), Vec::new());
         let counters = Counters {
             hits: counter!(names::READ_CACHE_HITS),
@@ -146,10 +167,19 @@ impl ReadWorker {
             read_index: counter!(names::READ_INDEX),
             applied: counter!(names::READ_APPLIED),
         };
-        ReadWorker { at, shared, queue, ready: Vec::new(), long, counters, load: Tally::default() }
+        ReadWorker {
+            at,
+            parts: Parts::of(shared),
+            ident: shared.ident,
+            queue,
+            ready: Vec::new(),
+            long,
+            counters,
+            load: Tally::default(),
+        }
     }
 
-    fn take_turn(&mut self, now: Now) {
+    fn take_batch(&mut self, now: Now) {
         for _ in 0..READS_PER_ROUND_MAX {
             if let Some(read) = self.queue.pop_confirmed() {
                 self.admit(now, read);
@@ -165,18 +195,18 @@ impl ReadWorker {
     fn answer_ready(&mut self) {
         counter!(names::READ_BATCHES).increment(1);
         // One engine snapshot for the round.
-        let snapshot: Arc<dyn KvSnapshot> = self.shared.kv.snapshot().into();
-        let mut shown = Shown::new(&snapshot);
+        let snapshot: Arc<dyn KvSnapshot> = self.parts.kv.snapshot().into();
+        let mut round = RoundSnapshot::new(&snapshot);
         // The proof is checked after the snapshot, with a clock read of that moment.
-        let now = self.shared.clock.now();
+        let now = self.parts.clock.now();
         let mut slice_bytes = READ_SLICE_BYTES;
         for Ready { read, view, installing_to, time } in std::mem::take(&mut self.ready) {
             let state = view.read(Clone::clone);
-            match check_proof(&state, &read, installing_to, now, &self.shared.health) {
+            match check_proof(&state, &read, installing_to, now, &self.parts.health) {
                 Ok(Some(region)) => {
                     self.counters.of(read.proof).increment(1);
-                    let token = shown.token(&region, &state);
-                    self.begin((now.monotonic, time), read, region, token, &shown, &mut slice_bytes);
+                    let token = round.token(&region, &state);
+                    self.begin((now.monotonic, time), read, region, token, &round, &mut slice_bytes);
                 }
                 // The lease has ended meanwhile.
                 Ok(None) => {
@@ -194,17 +224,17 @@ impl ReadWorker {
         read: ConfirmedRead,
         region: Arc<Region>,
         token: Option<Token>,
-        shown: &Shown<'_>,
+        round: &RoundSnapshot<'_>,
         slice_bytes: &mut usize,
     ) {
         let ConfirmedRead { request: ReadRequest { context, query, responder }, arrived, .. } = read;
         let scope = ReadScope { region_id: region.id, range: &region.range, time };
         let mut budget = Budget::new(SHORT_READ_BYTES.min(*slice_bytes));
         let begun = Reading::new(query.clone()).and_then(|mut reading| {
-            let advanced = reading.advance(&scope, &*shown.without_waiting, &mut budget);
+            let advanced = reading.advance(&scope, &*round.without_waiting, &mut budget);
             if matches!(advanced, Err(kv::Error::Engine(engine::Error::WouldWait))) {
                 self.counters.misses.increment(1);
-                self.shared.router.disk_readers.missed_count.fetch_add(1, Ordering::Relaxed);
+                self.parts.router.disk_readers.missed_count.fetch_add(1, Ordering::Relaxed);
                 return Ok((Reading::new(query)?, None));
             }
             self.counters.hits.increment(1);
@@ -213,41 +243,41 @@ impl ReadWorker {
         *slice_bytes -= budget.spent_bytes();
         match begun {
             Ok((reading, Some(answer))) => {
-                report_deletions(region.id, &reading, &self.shared);
+                report_deletions(region.id, &reading, &self.parts);
                 self.load.count_read(region.id, &answer);
                 responder.reply_with(Ok(answer), token);
             }
             Ok((reading, None)) => self.long.extend(LongRead::reserve(LongRead {
                 reading,
                 responder,
-                room: self.shared.ledger.empty(Account::Answers),
-                snapshot: Arc::clone(shown.snapshot),
+                room: self.parts.ledger.empty(Account::Answers),
+                snapshot: Arc::clone(round.snapshot),
                 token,
                 region,
                 time,
                 awaited_until: awaited_until(arrived, context.timeout),
                 ends_by: now + LONG_READ_TIME_MAX,
             })),
-            Err(error) => responder.reply(Err(self.shared.damage.answer(error, &region))),
+            Err(error) => responder.reply(Err(self.parts.damage.answer(error, &region))),
         }
     }
 
     fn route(&mut self, now: Now, read: PendingRead) {
-        let Some(PendingRead { request, arrived }) = self.shared.txns.max_ts.pass(read) else { return };
-        self.shared.background.note_wait(now.monotonic, now.monotonic.since(arrived));
+        let Some(PendingRead { request, arrived }) = self.parts.txns.max_ts.pass(read) else { return };
+        self.parts.background.note_wait(now.monotonic, now.monotonic.since(arrived));
         if !is_awaited(&request.responder, request.context.timeout, arrived, now.monotonic) {
             return drop_request(request.responder);
         }
         let region_id = request.context.region_id;
         self.load.sample(region_id, || request.query.first_key());
-        let store_id = self.shared.ident.store_id;
-        let Some(view) = self.shared.views.find(region_id) else {
+        let store_id = self.ident.store_id;
+        let Some(view) = self.parts.views.find(region_id) else {
             let error = no_peer(store_id, &request.context);
             return request.responder.reply(Err(error));
         };
         let route = view.update(|state| {
             check_peer(store_id, state.peer, &request.context)?;
-            let route = find_route(state, &request.context, now, &self.shared.health)?;
+            let route = find_route(state, &request.context, now, &self.parts.health)?;
             state.was_read |= route.needs_lease();
             // Else the lock resolver's scans would keep every region from being merged.
             state.was_used |= !matches!(request.query.txn(), Some(TxnQuery::Locks(_)));
@@ -258,7 +288,7 @@ impl ReadWorker {
             Ok(route) => route,
             Err(error) => {
                 if matches!(error, Error::NotLeader { .. }) {
-                    self.shared.router.send_raft(region_id, RaftMail::Misdirected(region_id));
+                    self.parts.router.send_raft(region_id, RaftMail::Misdirected(region_id));
                 }
                 return request.responder.reply(Err(error));
             }
@@ -267,7 +297,7 @@ impl ReadWorker {
             Route::Now(proof) => self.make_ready(now, ConfirmedRead { request, arrived, proof }, view),
             Route::Behind(index, proof) => {
                 let read = Box::new(ConfirmedRead { request, arrived, proof });
-                self.shared.router.send_apply(region_id, ApplyMail::Await { region_id, index, read });
+                self.parts.router.send_apply(region_id, ApplyMail::Await { region_id, index, read });
             }
             Route::ReadIndex => self.request_read_index(PendingRead { request, arrived }),
         }
@@ -282,7 +312,7 @@ impl ReadWorker {
             return drop_request(read.request.responder);
         }
         let region_id = read.request.context.region_id;
-        match self.shared.views.find(region_id) {
+        match self.parts.views.find(region_id) {
             Some(view) => self.make_ready(now, read, view),
             None => read.request.responder.reply(Err(Error::RegionNotFound(region_id))),
         }
@@ -291,10 +321,10 @@ impl ReadWorker {
     /// Gives a read its time, and lets it wait for the round's engine snapshot.
     fn make_ready(&mut self, now: Now, read: ConfirmedRead, view: Arc<RegionView>) {
         // Values expire by the store's time, whatever its wall clock shows.
-        let by_store = self.shared.health.time(now.monotonic);
+        let by_store = self.parts.health.time(now.monotonic);
         let taken = view.update(|state| {
             if let Some(region) = &state.region {
-                by_store.check(self.shared.ident.store_id, region)?;
+                by_store.check(self.ident.store_id, region)?;
             }
             Ok((state.installing_to, state.time_of_read(Now { wall: by_store.wall, ..now })))
         });
@@ -305,7 +335,7 @@ impl ReadWorker {
     }
 
     fn request_read_index(&self, read: PendingRead) {
-        self.shared.router.send_raft(read.request.context.region_id, RaftMail::ReadIndex(read));
+        self.parts.router.send_raft(read.request.context.region_id, RaftMail::ReadIndex(read));
     }
 }
 

@@ -1,4 +1,8 @@
 //! The engine snapshot of a round, and the states of the regions that it shows.
+//!
+//! Taking a snapshot for each read would cost too much, so the reads of a round share one. It may be ahead of the views,
+//! because appliers write before they publish. A token must cover all that its answer shows, so its position comes from the
+//! snapshot itself unless the region has nothing left to apply.
 
 use std::sync::Arc;
 
@@ -8,16 +12,16 @@ use types::{LogPosition, Region, RegionId, Token};
 use crate::{disk::codec::ApplyState, view::ViewState};
 
 /// An engine snapshot that serves all reads of a round.
-pub(super) struct Shown<'a> {
+pub(super) struct RoundSnapshot<'a> {
     pub(super) snapshot: &'a Arc<dyn KvSnapshot>,
     pub(super) without_waiting: Box<dyn KvSnapshot + 'a>,
     /// The region whose position was read last, since most reads of a round are of few regions.
     last: Option<(RegionId, LogPosition)>,
 }
 
-impl<'a> Shown<'a> {
-    pub(super) fn new(snapshot: &'a Arc<dyn KvSnapshot>) -> Shown<'a> {
-        Shown { snapshot, without_waiting: snapshot.without_waiting(), last: None }
+impl<'a> RoundSnapshot<'a> {
+    pub(super) fn new(snapshot: &'a Arc<dyn KvSnapshot>) -> RoundSnapshot<'a> {
+        RoundSnapshot { snapshot, without_waiting: snapshot.without_waiting(), last: None }
     }
 
     /// Returns the state of a region that the snapshot shows. `state` is the region's view, read after the snapshot was

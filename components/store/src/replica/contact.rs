@@ -19,11 +19,6 @@ impl LastHeard {
         LastHeard { at: now, led_at: now, is_leaderless: false }
     }
 
-    /// Returns whether the peer has heard no leader for long.
-    pub(crate) fn is_leaderless(&self) -> bool {
-        self.is_leaderless
-    }
-
     pub(crate) fn renew(&mut self, now: Instant) {
         *self = LastHeard::new(now);
     }

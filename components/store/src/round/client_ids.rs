@@ -12,6 +12,7 @@ use crate::{
     error::{Error, Result},
     limits::CLIENT_ID_AHEAD_MAX_MS,
     peer::Peer,
+    replica::Replica,
     shared::Shared,
 };
 
@@ -29,7 +30,7 @@ impl IdCheck {
             SessionStamp::time_of(id).0 <= wall.0.saturating_add(CLIENT_ID_AHEAD_MAX_MS)
                 || id <= shared.health.newest_timestamp()
         };
-        let forgotten_id = peer.view.read(|view| view.time.forgotten_id());
+        let forgotten_id = peer.view().read(|view| view.time.forgotten_id());
         let may_need_reset = !is_plausible(forgotten_id)
             && shared.version.get().has(Feature::CheckedClientIds)
             && peer.forgotten_reset().is_none_or(|reset| reset.wrong_id != forgotten_id);

@@ -4,8 +4,11 @@ use std::collections::BTreeSet;
 
 use types::{Instant, RegionId};
 
-use super::RaftWorker;
-use crate::peer::Peer;
+use super::{RaftWorker, scope};
+use crate::{
+    peer::Peer,
+    replica::{Driven, Replica},
+};
 
 /// One raft worker's part in a hold.
 #[derive(Default)]
@@ -19,9 +22,10 @@ pub(crate) struct HeldRegions {
 impl HeldRegions {
     /// Returns whether the hold keeps writes of this peer waiting.
     pub(crate) fn keeps(&mut self, now: Instant, peer: &mut Peer) -> bool {
-        let is_kept = self.until.is_some() && peer.region_id != RegionId::PLACEMENT && peer.pause_writes(now);
+        let is_kept =
+            self.until.is_some() && peer.region_id() != RegionId::PLACEMENT && peer.pause_writes(now);
         if is_kept {
-            self.regions.insert(peer.region_id);
+            self.regions.insert(peer.region_id());
         }
         is_kept
     }
@@ -37,10 +41,10 @@ impl RaftWorker {
         let until = self.shared.hold.until(now);
         match (std::mem::replace(&mut self.held.until, until), until) {
             // Followers then reach the same state, and can stand in for a leader's store that dies during the backup.
-            (None, Some(_)) => self.for_each_peer(|peer| peer.group.announce_commits()),
+            (None, Some(_)) => scope!(self).for_each_peer(|peer| peer.group_mut().announce_commits()),
             (Some(_), None) => {
                 for region_id in std::mem::take(&mut self.held.regions) {
-                    self.with_peer(region_id, |peer, _| _ = peer.pause_writes(now));
+                    scope!(self).with_peer(region_id, |peer| _ = peer.pause_writes(now));
                 }
             }
             (None, None) | (Some(_), Some(_)) => {}

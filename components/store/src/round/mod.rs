@@ -1,82 +1,92 @@
 //! The raft worker: one round handles every region that has mail, and hands one batch to each of the next stages.
+//!
+//! A message, a log write and an fsync for each region would limit a store to a few busy regions. So a round first takes all
+//! its mail, then visits the regions that the mail has touched, and gathers their output. The longer a round takes, the
+//! larger the next batch is. Two rules fix the order of the steps: the views show a round's state before any of its messages
+//! leaves, and a vote or an acknowledgement leaves only when the log batch is durable.
 
 mod client_ids;
 mod disputes;
-mod hand_over;
 mod hold;
-mod lifecycle;
+mod operations;
 mod other_stores;
-mod sleep;
-mod support;
 mod timestamps;
 mod truncation;
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-};
+use std::{collections::BTreeSet, sync::Arc};
 
 use actor::{Now, Worker, give_back};
 use raft::MessageBody;
 use telemetry::names;
-use types::{Feature, Instant, RegionId, StoreId, Term};
+use types::{Instant, RegionId, StoreId, Term};
 
 pub(crate) use self::disputes::saved_disputes;
-use self::{disputes::Dispute, hold::HeldRegions, lifecycle::Lifecycle, sleep::Sleepers, support::Support};
+use self::{disputes::Disputes, hold::HeldRegions};
 use crate::{
     admission::waiting::{drop_request, is_awaited},
+    compat::{self, AwakeTimes, Sleepers},
+    condition::{other_stores::OtherStores, own::StoreTime},
     disk::space::Space,
     error::Error,
-    health::{
-        fitness::{LeaderPreference, Unfitness},
-        lease_clock::LeaseClock,
-        own::StoreTime,
-    },
+    health::hand_over::HandOver,
+    lease::{self, LeaseClock, Support},
     limits::TERM_WARNING_INTERVAL,
     mail::{AppliedNotice, LivenessMail, LogTask, RaftMail},
-    message::RaftEnvelope,
-    peer::{Peer, ProposedCounts, RoundOutput, other_stores::OtherStores, sleep::AwakeTimes},
+    message::{RaftEnvelope, SleepMessage},
+    operation::{self, Context, Lifecycle},
+    peer::{Peer, ProposedCounts},
     ports::{LeadChanges, Transport},
+    replica::{Driven, PeerMap, Replica, RoundOutput},
     request::{Admitted, PendingRead, admin::Compaction, check::no_peer},
     shared::Shared,
 };
 
+/// Lends a worker's peers out. A method would borrow the whole worker, and so the mechanism that is to get them.
+macro_rules! scope {
+    ($worker:ident) => {
+        &mut $crate::replica::Scope {
+            shared: &$worker.shared,
+            others: &$worker.others,
+            peers: &mut $worker.peers,
+            touched: &mut $worker.touched,
+            out: &mut $worker.out,
+        }
+    };
+}
+use scope;
+
 /// The actor that owns the peers of every n-th region.
 pub(crate) struct RaftWorker {
     /// The place of this worker among the raft workers.
-    pub(crate) at: usize,
-    pub(crate) shared: Arc<Shared>,
+    at: usize,
+    shared: Arc<Shared>,
     transport: Arc<dyn Transport>,
-    pub(crate) peers: BTreeMap<RegionId, Box<Peer>>,
-    pub(crate) lifecycle: Lifecycle,
+    peers: PeerMap<Peer>,
+    lifecycle: Lifecycle,
     /// The times at which peers need a round. Some are out of date, and are skipped.
     timers: BTreeSet<(Instant, RegionId)>,
     /// The number of peers that were awake when the round began: only they had a timer.
     awake_count: u32,
     /// Regions with a log that could be truncated, now or later.
     with_log: BTreeSet<RegionId>,
-    disputes: BTreeMap<RegionId, Dispute>,
+    disputes: Disputes,
     /// Regions with something to do in this round.
-    pub(crate) touched: Vec<RegionId>,
-    pub(crate) out: RoundOutput,
+    touched: Vec<RegionId>,
+    out: RoundOutput,
     lease_clock: LeaseClock,
     /// The store's time at the beginning of the round.
     time: StoreTime,
     timestamp_waits: timestamps::TimestampWaits,
-    pub(crate) others: OtherStores,
-    pub(crate) support: Support,
-    pub(crate) sleepers: Sleepers,
-    pub(crate) held: HeldRegions,
+    others: OtherStores,
+    support: Support,
+    /// Sleep by agreement, below cluster version 3.
+    compat: Sleepers,
+    held: HeldRegions,
     space: Space,
-    /// The reasons for which this store should lead nothing now.
-    pub(crate) unfitness: Unfitness,
-    preference: LeaderPreference,
+    hand_over: HandOver,
     /// Changes that the round's end reports to placement.
-    pub(crate) leadership_changes: LeadChanges,
-    /// The last report of the placement group's leader, with its term if this store leads.
-    reported_placement_leader: Option<(Option<StoreId>, Option<Term>)>,
-    /// The next time at which an unfit store tries to hand over its leaderships.
-    next_hand_over: Option<Instant>,
+    leadership_changes: LeadChanges,
+    placement_leader: ReportedLeader,
     /// The earliest time of the next warning of an implausible term.
     next_term_warning: Instant,
 }
@@ -95,15 +105,15 @@ impl Worker for RaftWorker {
             self.on_mail(now, mail);
         }
         self.fire_timers(now);
-        self.tick_support(now.monotonic);
+        self.support.tick(scope!(self), now.monotonic, &mut self.leadership_changes);
         self.follow_hold(now.monotonic);
         // 2. Propose; Ready → messages, log batch, committed entries.
         let touched = std::mem::take(&mut self.touched);
         self.collect(now, &touched);
-        self.settle_sleep(now.monotonic);
+        self.compat.step(scope!(self), &mut self.support.digests, now.monotonic, compat::Event::Collected);
         // 3. Views of the regions, before a message of this round can leave the store; timers.
         self.publish(now, &touched);
-        self.send_support(now.monotonic);
+        self.support.send(scope!(self), now.monotonic);
         // 4. Appends leave before the own fsync (thesis 10.2.1).
         self.out.messages.send(&*self.transport);
         // 5. One batch for all regions; its end comes back as mail.
@@ -120,10 +130,16 @@ impl Worker for RaftWorker {
             return Some(Instant::ZERO);
         }
         let timer = self.timers.first().map(|(at, _)| *at);
-        [timer, self.next_hand_over, self.support.deadline(), self.sleepers.deadline(), self.held.deadline()]
-            .into_iter()
-            .flatten()
-            .min()
+        [
+            timer,
+            self.hand_over.deadline(),
+            self.support.deadline(),
+            self.compat.deadline(),
+            self.held.deadline(),
+        ]
+        .into_iter()
+        .flatten()
+        .min()
     }
 }
 
@@ -139,32 +155,30 @@ impl RaftWorker {
             time: shared.health.time(shared.clock.monotonic()),
             shared,
             transport,
-            peers: BTreeMap::new(),
+            peers: PeerMap::new(),
             lifecycle: Lifecycle::default(),
             timers: BTreeSet::new(),
             awake_count: 0,
             with_log: BTreeSet::new(),
-            disputes: BTreeMap::new(),
+            disputes: Disputes::default(),
             touched: Vec::new(),
             out: RoundOutput::default(),
             lease_clock: LeaseClock::default(),
             timestamp_waits: timestamps::TimestampWaits::default(),
             others: OtherStores::default(),
             support: Support::default(),
-            sleepers: Sleepers::default(),
+            compat: Sleepers::default(),
             held: HeldRegions::default(),
             space: Space::Ample,
-            unfitness: Unfitness::default(),
-            preference: LeaderPreference::default(),
+            hand_over: HandOver::default(),
             leadership_changes: LeadChanges::default(),
-            reported_placement_leader: None,
-            next_hand_over: None,
+            placement_leader: ReportedLeader::default(),
             next_term_warning: Instant::ZERO,
         };
         for peer in peers {
-            let region_id = peer.region_id;
-            worker.add_peer(peer);
-            worker.touch(region_id);
+            let region_id = peer.region_id();
+            worker.host().add_peer(peer);
+            scope!(worker).touch(region_id);
         }
         worker
     }
@@ -177,7 +191,7 @@ impl RaftWorker {
             RaftMail::Timestamp(timestamp) => self.on_timestamp(timestamp),
             RaftMail::Messages(envelopes) => {
                 metrics::counter!(names::RAFT_MESSAGES_RECEIVED).increment(envelopes.len() as u64);
-                self.note_acknowledgements(now.monotonic, &envelopes);
+                lease::note_acknowledgements(&self.peers, &self.shared, now.monotonic, &envelopes);
                 envelopes.into_iter().for_each(|envelope| self.on_message(now.monotonic, envelope));
             }
             RaftMail::Persisted(persisted) => {
@@ -185,24 +199,34 @@ impl RaftWorker {
                     self.complete(region_id, |peer, out| peer.on_persisted(now.monotonic, number, out));
                 }
             }
-            RaftMail::Recorded(sequences) => self.on_recorded(&sequences),
+            RaftMail::Recorded(sequences) => self.host().on_recorded(&sequences),
             RaftMail::Applied(notices) => notices.into_iter().for_each(|notice| self.on_applied(now, notice)),
             RaftMail::ReadIndex(read) => self.on_read(now.monotonic, read),
-            RaftMail::Operation(region_id, mail) => self.on_operation(now, region_id, mail),
+            RaftMail::Operation(region_id, mail) => operation::step(&mut self.host(), now, region_id, mail),
             RaftMail::OtherHealth(store, health) => self.on_store_health(now.monotonic, store, health),
-            RaftMail::OwnFitness(unfitness) => self.on_own_fitness(now.monotonic, unfitness),
-            RaftMail::Preference(preference) => self.on_preference(preference),
+            RaftMail::OwnFitness(unfitness) => {
+                self.hand_over.on_own_fitness(scope!(self), now.monotonic, unfitness)
+            }
+            RaftMail::Preference(preference) => self.hand_over.on_preference(scope!(self), preference),
             RaftMail::Pulse(number) => {
-                self.expire_disputes();
+                self.disputes.expire(scope!(self));
                 let is_at_rest = self.awake_count == 0 && !self.support.has_awake_peers();
                 self.shared.router.liveness.send(LivenessMail::Pulse { at: self.at, number, is_at_rest });
             }
-            RaftMail::Sleep(from, message) => self.on_sleep(now.monotonic, from, message),
-            RaftMail::Release(from, step, followers) => {
-                followers.into_iter().for_each(|it| self.on_release(now.monotonic, from, step, it))
+            RaftMail::Sleep(from, SleepMessage::Sleepers(list)) => {
+                self.support.on_list(scope!(self), now.monotonic, from, &list)
             }
-            RaftMail::Misdirected(region_id) => self.on_misdirected(now.monotonic, region_id),
-            RaftMail::ListSleepers(to) => self.list_sleepers(to),
+            RaftMail::Sleep(from, message) => {
+                let event = compat::Event::Message(from, message);
+                self.compat.step(scope!(self), &mut self.support.digests, now.monotonic, event);
+            }
+            RaftMail::Release(from, step, followers) => followers
+                .into_iter()
+                .for_each(|it| self.support.on_release(scope!(self), now.monotonic, from, step, it)),
+            RaftMail::Misdirected(region_id) => {
+                self.support.on_misdirected(scope!(self), now.monotonic, region_id)
+            }
+            RaftMail::ListSleepers(to) => lease::list_sleepers(scope!(self), self.at, to),
             RaftMail::StoreUnreachable(store) => self.on_unreachable(now.monotonic, store),
             RaftMail::Flushed => self.on_flushed(now.monotonic),
             RaftMail::Compact(Compaction { region_id, responder }) => {
@@ -225,7 +249,7 @@ impl RaftWorker {
         let store_id = self.shared.ident.store_id;
         let check_time = |()| peer.region().map_or(Ok(()), |region| self.time.check(store_id, region));
         if let Err(error) = peer.check_context(store_id, &proposal.context).and_then(check_time) {
-            self.on_misdirected(arrived, region_id);
+            self.support.on_misdirected(scope!(self), arrived, region_id);
             return proposal.responder.reply(Err(error));
         }
         let health_of = |store| self.others.health_of(store).unfitness;
@@ -255,25 +279,30 @@ impl RaftWorker {
         }
         let mut found = self.peers.get_mut(&region_id);
         if found.is_none() {
-            found = if self.create_peer(now, &envelope) { self.peers.get_mut(&region_id) } else { None };
+            found = if operation::create_peer(&mut self.host(), now, &envelope) {
+                self.peers.get_mut(&region_id)
+            } else {
+                None
+            };
         }
         let Some(peer) = found else {
             return metrics::counter!(names::RAFT_MESSAGES_REFUSED, "reason" => "no_peer").increment(1);
         };
-        if peer.is_silenced(&self.shared) && envelope.to.id == peer.me.id {
+        if peer.is_silenced(&self.shared) && envelope.to.id == peer.me().id {
             return;
         }
-        if self.others.is_premature(peer, &envelope) {
+        if peer.is_premature(&self.others, &envelope) {
             return metrics::counter!(names::RAFT_MESSAGES_REFUSED, "reason" => "asleep").increment(1);
         }
-        let (from, term, refused_count) = (envelope.from, envelope.message.term, peer.group.rejected_count());
+        let (from, term, refused_count) =
+            (envelope.from, envelope.message.term, peer.group().rejected_count());
         self.support.deliver(now, peer, envelope, &self.others);
         peer.touch(&mut self.touched);
-        if peer.group.rejected_count() == refused_count {
+        if peer.group().rejected_count() == refused_count {
             return;
         }
         metrics::counter!(names::RAFT_MESSAGES_REFUSED, "reason" => "implausible").increment(1);
-        let own_term = peer.group.term();
+        let own_term = peer.group().term();
         if term > own_term && now >= self.next_term_warning {
             self.next_term_warning = now + TERM_WARNING_INTERVAL;
             tracing::warn!(
@@ -290,8 +319,8 @@ impl RaftWorker {
 
     fn on_applied(&mut self, now: Now, notice: AppliedNotice) {
         if notice.region.is_some() {
-            self.on_data(notice.region_id);
-            self.touch(notice.region_id);
+            self.lifecycle.on_data(notice.region_id);
+            scope!(self).touch(notice.region_id);
         }
         self.complete(notice.region_id, |peer, out| peer.on_applied(now, notice, out));
     }
@@ -302,10 +331,10 @@ impl RaftWorker {
         let Some(peer) = self.peers.get_mut(&region_id) else { return };
         let was_held_up = peer.is_held_up();
         act(peer, &mut self.out);
-        if was_held_up || peer.is_touched || peer.group.has_ready() {
+        if was_held_up || peer.is_touched() || peer.group().has_ready() {
             return peer.touch(&mut self.touched);
         }
-        peer.group.release_entries(self.shared.ledger.is_tight());
+        peer.group_mut().release_entries(self.shared.ledger.is_tight());
         debug_assert!(!peer.is_held_up(), "only a new descriptor begins an operation");
     }
 
@@ -327,19 +356,19 @@ impl RaftWorker {
     }
 
     fn on_unreachable(&mut self, now: Instant, store: StoreId) {
-        self.for_each_peer(|peer| {
+        scope!(self).for_each_peer(|peer| {
             // A peer that sleeps has sent nothing.
             if !peer.is_leader() || peer.is_asleep() {
                 return false;
             }
             let lost = peer
-                .group
+                .group()
                 .configuration()
                 .peers()
                 .into_iter()
                 .filter(|id| peer.find_store(*id) == Some(store));
             let lost: Vec<_> = lost.collect();
-            lost.iter().for_each(|id| peer.group.report_unreachable(now, *id));
+            lost.iter().for_each(|id| peer.group_mut().report_unreachable(now, *id));
             !lost.is_empty()
         });
     }
@@ -347,7 +376,7 @@ impl RaftWorker {
     /// Frees the memory of all entries that can be read back from the disk.
     fn relieve(&mut self) {
         self.shared.ledger.on_relief();
-        self.peers.values_mut().for_each(|peer| peer.group.release_entries(true));
+        self.peers.values_mut().for_each(|peer| peer.group_mut().release_entries(true));
     }
 
     fn fire_timers(&mut self, now: Now) {
@@ -356,17 +385,14 @@ impl RaftWorker {
         {
             self.timers.pop_first();
             if let Some(peer) = self.peers.get_mut(&region_id)
-                && peer.scheduled == at
+                && peer.take_timer(at)
             {
-                peer.scheduled = Instant::MAX;
                 self.support.campaigns.postpone_if_futile(now.monotonic, peer, &self.others);
                 peer.tick(now);
                 peer.touch(&mut self.touched);
             }
         }
-        if self.next_hand_over.is_some_and(|at| at <= now.monotonic) {
-            self.hand_over(now.monotonic);
-        }
+        self.hand_over.tick(scope!(self), now.monotonic, self.space);
     }
 
     /// Proposes the waiting writes of the touched peers, and collects what these have to send, write and apply. Each
@@ -374,23 +400,21 @@ impl RaftWorker {
     fn collect(&mut self, now: Now, touched: &[RegionId]) {
         metrics::counter!(names::RAFT_ROUNDS).increment(1);
         metrics::counter!(names::RAFT_ROUND_REGIONS).increment(touched.len() as u64);
-        let awake_times = self.awake_times();
+        let awake_times = AwakeTimes::among(self.awake_count, &self.shared);
         let mut proposed = ProposedCounts::default();
         for region_id in touched {
             let Some(peer) = self.peers.get_mut(region_id) else { continue };
             if awake_times.is_none() && peer.is_leader() {
                 // The version may have risen during a sleep. Only a leader that is awake asks to be fortified.
-                peer.end_sleep(now.monotonic);
+                compat::end_sleep(peer, now.monotonic);
             }
             if !self.held.keeps(now.monotonic, peer) {
                 peer.propose_waiting(now, &self.shared, &mut proposed);
             }
             peer.collect_ready(now, &self.shared, &self.others, &mut self.out);
-            if peer.has_log() && !std::mem::replace(&mut peer.is_log_noted, true) {
-                self.with_log.insert(*region_id);
-            }
+            peer.note_log(&mut self.with_log);
             let (interval, digests) = (self.shared.config.heartbeat_interval, &mut self.support.digests);
-            self.sleepers.settle(now.monotonic, interval, awake_times, peer, &self.others, digests);
+            self.compat.settle(now.monotonic, interval, awake_times, peer, &self.others, digests);
             self.support.settle(now.monotonic, peer, &self.others, &self.shared);
         }
         proposed.publish();
@@ -399,29 +423,23 @@ impl RaftWorker {
     /// Publishes the new state of the touched peers, gathers their reports to placement, and sets their timers. Each
     /// peer gets one visit, as in [`RaftWorker::collect`]. Removed peers that have nothing under way end here.
     fn publish(&mut self, now: Now, touched: &[RegionId]) {
-        let awake_times = self.awake_times();
+        let awake_times = AwakeTimes::among(self.awake_count, &self.shared);
         let mut ended = Vec::new();
         for region_id in touched {
             let Some(peer) = self.peers.get_mut(region_id) else { continue };
-            peer.is_touched = false;
             peer.publish(now.monotonic, |sent_at| self.lease_clock.lead_at(sent_at));
-            if peer.can_end() {
+            if operation::can_end(peer) {
                 ended.push(*region_id);
                 continue;
             }
             peer.report(now.monotonic, &mut self.leadership_changes);
-            let deadline = peer.deadline(awake_times);
-            // A timer that fires once in vain costs less than one that moves with each message. So only an earlier
-            // deadline moves it.
-            if deadline < peer.scheduled {
-                self.timers.remove(&(peer.scheduled, *region_id));
-                peer.scheduled = deadline;
-                self.timers.insert((deadline, *region_id));
-            }
+            peer.schedule(peer.deadline(awake_times), &mut self.timers);
         }
-        ended.into_iter().for_each(|region_id| self.end_peer(now.monotonic, region_id));
+        ended
+            .into_iter()
+            .for_each(|region_id| operation::end_peer(&mut self.host(), now.monotonic, region_id));
         for region_id in std::mem::take(&mut self.out.unfinished) {
-            self.touch(region_id);
+            scope!(self).touch(region_id);
         }
     }
 
@@ -462,27 +480,11 @@ impl RaftWorker {
         if let Some(peer) = self.peers.get(&RegionId::PLACEMENT) {
             let leader = peer.leader_identity().map(|leader| leader.store_id);
             let led_here = peer.settled_term();
-            self.report_placement_leader(leader, led_here);
+            self.placement_leader.report(&self.shared, leader, led_here);
         }
         if self.leadership_changes != LeadChanges::default() {
             self.shared.placement.report(std::mem::take(&mut self.leadership_changes));
         }
-    }
-
-    /// Reports the leader of the placement group, if it has changed.
-    pub(crate) fn report_placement_leader(&mut self, leader: Option<StoreId>, led_here: Option<Term>) {
-        let known = (leader, led_here);
-        if self.reported_placement_leader.replace(known) != Some(known) {
-            self.shared.placement.on_placement_leader(leader, led_here);
-        }
-    }
-
-    /// Returns the time for which regions stay awake: as configured while few peers are awake, and less the more there
-    /// are. A region that is awake pays as much for every heartbeat as for falling asleep, and waking delays no
-    /// request. From version 3 on no leader offers sleep.
-    fn awake_times(&self) -> Option<AwakeTimes> {
-        (!self.shared.version.get().has(Feature::Support))
-            .then(|| AwakeTimes::among(self.awake_count, &self.shared.config))
     }
 
     fn check_invariants(&self, touched: &[RegionId]) {
@@ -490,26 +492,17 @@ impl RaftWorker {
             touched.iter().filter_map(|id| self.peers.get(id)).for_each(|peer| peer.check_invariants());
         }
     }
+}
 
-    pub(crate) fn touch(&mut self, region_id: RegionId) {
-        if let Some(peer) = self.peers.get_mut(&region_id) {
-            peer.touch(&mut self.touched);
-        }
-    }
+/// The last report of the placement group's leader, with its term if this store leads.
+#[derive(Default)]
+struct ReportedLeader(Option<(Option<StoreId>, Option<Term>)>);
 
-    pub(crate) fn with_peer(&mut self, region_id: RegionId, act: impl FnOnce(&mut Peer, &mut RoundOutput)) {
-        if let Some(peer) = self.peers.get_mut(&region_id) {
-            act(peer, &mut self.out);
-            peer.touch(&mut self.touched);
-        }
-    }
-
-    /// Touches the peers for which `act` returns `true`.
-    pub(crate) fn for_each_peer(&mut self, mut act: impl FnMut(&mut Peer) -> bool) {
-        for peer in self.peers.values_mut() {
-            if act(peer) {
-                peer.touch(&mut self.touched);
-            }
+impl ReportedLeader {
+    /// Reports the leader, if it has changed.
+    fn report(&mut self, shared: &Shared, leader: Option<StoreId>, led_here: Option<Term>) {
+        if self.0.replace((leader, led_here)) != Some((leader, led_here)) {
+            shared.placement.on_placement_leader(leader, led_here);
         }
     }
 }

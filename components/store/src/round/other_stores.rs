@@ -4,10 +4,12 @@ use std::sync::Arc;
 
 use types::{Instant, StoreId};
 
-use super::RaftWorker;
+use super::{RaftWorker, scope};
 use crate::{
-    health::{fitness::Reason, other::OtherHealth},
-    peer::{AvoidedStores, Peer, other_stores::OtherStores},
+    compat,
+    condition::{fitness::Reason, other::OtherHealth, other_stores::AvoidedStores},
+    lease,
+    replica::{Driven, Replica},
 };
 
 impl RaftWorker {
@@ -26,14 +28,15 @@ impl RaftWorker {
             self.suspect_leaders(now, store);
         }
         if health.confirms() && (is_restarted || !before.confirms()) {
-            self.resume_campaigns(now);
+            self.support.resume_campaigns(scope!(self), now);
         }
         if before.link.has_backlog && !health.link.has_backlog {
-            self.note_receiving(now, store);
+            lease::note_receiving(&self.shared, now, store);
         }
-        self.follow_refusal(now, store, before);
-        self.on_sleepers_store(now, store, before, is_restarted);
-        self.on_support_changed(now, store, before);
+        self.support.follow_refusal(scope!(self), now, store, before);
+        let event = compat::Event::Health { store, before, is_restarted };
+        self.compat.step(scope!(self), &mut self.support.digests, now, event);
+        self.support.on_support_changed(scope!(self), now, store, before);
     }
 
     /// Tells every peer which stores get no leadership now.
@@ -45,28 +48,19 @@ impl RaftWorker {
             unreachable: stores(OtherHealth::is_cut_off),
             unfit: stores(|it| !it.unfitness.is_fit()),
         });
-        self.peers.values_mut().for_each(|peer| peer.avoided = Arc::clone(&avoided));
+        self.peers.values_mut().for_each(|peer| peer.avoid(&avoided));
         self.others.avoided = avoided;
     }
 
     /// Lets the regions elect other leaders whose leaders were on a store that is down or has restarted.
     fn suspect_leaders(&mut self, now: Instant, store: StoreId) {
-        self.for_each_peer(|peer| {
+        scope!(self).for_each_peer(|peer| {
             let is_led_there =
                 !peer.is_leader() && peer.leader_identity().is_some_and(|leader| leader.store_id == store);
             if is_led_there {
-                peer.group.suspect_leader(now);
+                peer.group_mut().suspect_leader(now);
             }
             is_led_there
         });
-    }
-}
-
-impl Peer {
-    /// Returns whether a quorum of the region's stores confirms that it hears this one.
-    pub(crate) fn has_quorum_of(&self, others: &OtherStores) -> bool {
-        raft::quorum::joint(self.group.configuration(), |id| {
-            id == self.me.id || self.find_store(id).is_some_and(|store| others.health_of(store).confirms())
-        })
     }
 }

@@ -82,7 +82,7 @@ impl RaftWorker {
     pub(super) fn on_timestamp(&mut self, timestamp: Option<u64>) {
         for (admitted, need) in std::mem::take(&mut self.timestamp_waits.asked) {
             let region_id = admitted.proposal.context.region_id;
-            let peer = self.peers.get_mut(&region_id).map(|peer| &mut **peer);
+            let peer = self.peers.get_mut(&region_id);
             timestamp.into_iter().for_each(|timestamp| self.shared.health.note_timestamp(timestamp));
             let decided = match (timestamp, need) {
                 (None, _) => Err(Error::busy("placement gives no timestamp, which this write needs")),

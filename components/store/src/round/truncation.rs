@@ -28,10 +28,7 @@ impl RaftWorker {
             if position.index > Index(0) {
                 peer.truncate_log(now, &self.shared, position, room, &mut self.out);
             }
-            peer.is_log_noted = peer.has_log();
-            if peer.is_log_noted {
-                self.with_log.insert(region_id);
-            }
+            peer.note_log_again(&mut self.with_log);
         }
     }
 

@@ -1,20 +1,20 @@
 //! The view of a region: a small record that its raft worker and its apply worker write, and that read workers,
 //! services and placement read. It carries the lease (decision 0023).
 
+pub(crate) mod lease;
 mod time;
 
 use std::sync::Arc;
 
 use dashmap::DashMap;
 use parking_lot::Mutex;
-use types::{Index, Instant, LogPosition, PeerIdentity, Region, RegionId, RegionSize, Term};
+use types::{Index, Instant, LogPosition, PeerIdentity, Region, RegionId, RegionSize, StoreId, Term};
 
-use self::time::TimeView;
-use crate::{
-    admission::policy::Overload,
+use self::{
     lease::{LeaseView, ReceivedSupport, Supporters},
-    merge_part::MergePart,
+    time::TimeView,
 };
+use crate::{admission::policy::Overload, merge_part::MergePart};
 
 /// Every region's view, by id.
 #[derive(Default)]
@@ -136,6 +136,13 @@ impl ViewState {
         let supported =
             self.supporters.as_deref().and_then(|supporters| support.lease_of(supporters, self.term));
         self.lease.into_iter().chain(supported).max_by_key(|lease| lease.until)
+    }
+
+    /// Returns whether the peer takes a snapshot from a store. A stranger's heartbeats come first, and make it the leader
+    /// here once the peer believes them.
+    pub(crate) fn believes(&self, store: StoreId) -> bool {
+        self.region.as_ref().is_none_or(|region| region.find_peer_on(store).is_some())
+            || self.leader.is_some_and(|leader| leader.store_id == store)
     }
 
     /// Returns whether a merge has frozen the region: its neighbour may have its keys by now.

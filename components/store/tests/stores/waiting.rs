@@ -20,7 +20,7 @@ use crate::{
 };
 
 /// The most writes that a region proposes at one time.
-const TURN_WRITES: usize = 4_096;
+const BATCH_WRITES: usize = 4_096;
 
 /// A client that can disconnect.
 #[derive(Clone, Default)]
@@ -150,13 +150,13 @@ fn a_write_that_waits_for_half_a_second_is_refused_and_one_in_the_log_is_not() {
 /// write would time out in the queue.
 #[test]
 fn a_write_of_an_overloaded_region_is_refused_at_once() {
-    const MORE_THAN_A_TURN: usize = TURN_WRITES + 1;
+    const MORE_THAN_A_BATCH: usize = BATCH_WRITES + 1;
     let mut cluster = Cluster::with_much_memory();
     let client = Client::default();
     cluster.hang(FIRST, "log-writer");
     client.put(&cluster, "a");
     cluster.settle();
-    let waiting: Vec<_> = (0..MORE_THAN_A_TURN).map(|_| client.put(&cluster, "b")).collect();
+    let waiting: Vec<_> = (0..MORE_THAN_A_BATCH).map(|_| client.put(&cluster, "b")).collect();
     let is_refused_at_once = |cluster: &mut Cluster| {
         let put = client.put(cluster, "c");
         cluster.settle();
@@ -170,7 +170,7 @@ fn a_write_of_an_overloaded_region_is_refused_at_once() {
     cluster.advance(Duration::from_millis(400));
     assert!(waiting.iter().all(|write| is_busy(write)), "their time is over");
     assert!(!is_refused_at_once(&mut cluster), "there is room again");
-    (0..MORE_THAN_A_TURN).for_each(|_| drop(client.put(&cluster, "b")));
+    (0..MORE_THAN_A_BATCH).for_each(|_| drop(client.put(&cluster, "b")));
     cluster.settle();
     assert!(is_refused_at_once(&mut cluster), "the overload goes on, so the next burst has no grace");
 }
@@ -183,7 +183,7 @@ fn small_writes_of_a_light_client_pass_an_overload() {
     flood.put(&cluster, "a");
     cluster.settle();
     let oldest = light.put(&cluster, "oldest");
-    (0..3 * TURN_WRITES).for_each(|_| drop(flood.put(&cluster, "b")));
+    (0..3 * BATCH_WRITES).for_each(|_| drop(flood.put(&cluster, "b")));
     cluster.advance(Duration::from_millis(100));
     flood.put(&cluster, "the region sees now that its queue is slow");
     cluster.settle();
@@ -212,22 +212,22 @@ fn a_slow_queue_fills_up_to_one_turn_while_its_worker_does_not_run() {
         cluster.advance(Duration::from_millis(100));
     }
     cluster.hang(FIRST, "raft-0");
-    let writes: Vec<_> = (0..2 * TURN_WRITES).map(|_| client.put(&cluster, "b")).collect();
+    let writes: Vec<_> = (0..2 * BATCH_WRITES).map(|_| client.put(&cluster, "b")).collect();
     let taken_count =
         writes.iter().filter(|write| write.lock().expect("no test panics here").is_none()).count();
-    assert_eq!(taken_count, TURN_WRITES - 2, "two writes waited already");
+    assert_eq!(taken_count, BATCH_WRITES - 2, "two writes waited already");
     assert!(writes[taken_count..].iter().all(|write| is_busy(write)));
 }
 
 #[test]
 fn a_leader_proposes_at_most_two_turns_ahead_of_its_applier() {
-    for (turn_count, value_bytes) in [(TURN_WRITES, 1), (1, 3 << 20)] {
+    for (batch_count, value_bytes) in [(BATCH_WRITES, 1), (1, 3 << 20)] {
         let mut cluster = Cluster::with_much_memory();
         let client = Client::default();
         let put = Command::Put(Pair { value: vec![7; value_bytes].into(), ..pair("a") });
         cluster.hang(FIRST, "apply-0");
         let turns = [(); 3].map(|()| {
-            let turn: Vec<_> = (0..turn_count).map(|_| client.write(&cluster, put.clone())).collect();
+            let turn: Vec<_> = (0..batch_count).map(|_| client.write(&cluster, put.clone())).collect();
             cluster.settle();
             turn
         });

@@ -31,7 +31,7 @@ impl Store {
             kv::txn::find_locks(range, &*self.inner.kv.snapshot(), &mut Budget::new(COUNT_SLICE_BYTES));
         let (mut locks, rest) =
             found.map_err(|error| Error::Refused(format!("the locks cannot be read: {error}")))?;
-        let view_of = |lock: &Lock| self.inner.views.find(self.inner.meta.find(&lock.key)?);
+        let view_of = |lock: &Lock| self.inner.views.find(self.inner.directory.find(&lock.key)?);
         locks.retain(|lock| view_of(lock).is_some_and(|view| view.is_leader()));
         Ok((locks, rest))
     }

@@ -1,7 +1,7 @@
 //! The end of a peer that was removed from its region.
 //!
 //! The peer learns of its removal from its own log, from the other peers, or from placement ([`membership`]). Its data
-//! goes to the [`trash`], and a tombstone stays, so that no old message brings it back. [`RaftWorker::advance_destroy`] shows
+//! goes to the [`trash`], and a tombstone stays, so that no old message brings it back. [`step`] shows
 //! the stages.
 //!
 //! Until the last stage the worker drops messages for the region, for a new peer's data could fall to the deletion of
@@ -19,109 +19,117 @@ use engine::{KvBatch, LifecycleChange, LifecycleRecord};
 use kv::keys;
 use types::{Instant, KeyRange, PeerId, RegionId};
 
-pub(crate) use self::trash::Trash;
-pub(super) use self::trash::is_trash;
-use super::rows::{clearing, delete_data, delete_rows, write_record};
+pub(crate) use self::{
+    membership::{can_end, question_due},
+    trash::Trash,
+};
+pub(super) use self::{
+    membership::{on_descriptor, request_membership},
+    trash::is_trash,
+};
+use super::{
+    Context, Host, Peers, close,
+    rows::{clearing, delete_data, delete_rows, write_record},
+    split,
+};
 use crate::{
     apply::ApplyWorker,
     error::Error,
     mail::{ApplyMail, DestroyStage, Effect, RemovedPeer, UpkeepMail},
-    round::RaftWorker,
+    replica::Replica,
 };
 
-impl RaftWorker {
-    /// Takes the end of a peer from one stage to the next. Each comment names the work of others up to the next arm.
-    pub(super) fn advance_destroy(&mut self, now: Instant, region_id: RegionId, stage: DestroyStage) {
-        match stage {
-            DestroyStage::Heard(from, message) => self.on_membership(now, from, message),
-            DestroyStage::Ordered(region, responder) => {
-                self.with_peer(region_id, |peer, _| responder.reply(peer.on_destroy_order(&region)));
-            }
-            DestroyStage::Absorbed(responder) => {
-                self.with_peer(region_id, |peer, _| peer.on_absorption_confirmed(now));
-                responder.reply(Ok(()));
-            }
-            // These mark the peer as removed, and so does its own log. The applier finishes a snapshot or a command.
-            DestroyStage::Idle => self.begin_end(region_id),
-            // The applier finishes the entries that it has, and upkeep copies the data to the trash.
-            DestroyStage::Copied(RemovedPeer { peer_id, range, .. }) => {
-                self.record_end(region_id, peer_id, Some(range));
-            }
-            // The log writer syncs the record, `ApplyWorker::destroy` deletes the data, and upkeep flushes.
-            DestroyStage::Flushed(peer_id) => self.on_ended(region_id, peer_id),
-        }
-    }
+/// A peer's knowledge of its own removal. Once the peer has left its worker, [`Lifecycle`](super::Lifecycle) has the rest of its end.
+pub(super) struct Removal {
+    /// True once an applied configuration does not name this peer: it ends as soon as nothing is under way.
+    is_certain: bool,
+}
 
-    /// Ends a peer that was removed and has nothing under way.
-    fn begin_end(&mut self, region_id: RegionId) {
-        let Some(mut peer) = self.peers.remove(&region_id) else { return };
-        if let Some(closing) = peer.operations.closing.take() {
-            return self.close(peer, &closing);
+impl Removal {
+    pub(super) const NONE: Removal = Removal { is_certain: false };
+
+    pub(super) fn has_work(&self) -> bool {
+        self.is_certain
+    }
+}
+
+/// Takes the end of a peer from one stage to the next. Each comment names the work of others up to the next arm.
+pub(super) fn step(host: &mut Host<'_, impl Peers>, now: Instant, region_id: RegionId, stage: DestroyStage) {
+    match stage {
+        DestroyStage::Heard(from, message) => membership::on_membership(host, now, from, message),
+        DestroyStage::Ordered(region, responder) => {
+            host.with_peer(region_id, |peer, _| responder.reply(membership::on_destroy_order(peer, &region)));
         }
-        if !peer.is_empty_peer() && !self.shared.meta.begin_change(region_id) {
-            // The snapshot of a neighbour is about to end this peer, unless Raft refuses it in this round.
-            self.peers.insert(region_id, peer);
-            return self.touch(region_id);
+        DestroyStage::Absorbed(responder) => {
+            host.with_peer(region_id, |peer, _| membership::on_absorption_confirmed(peer, now));
+            responder.reply(Ok(()));
         }
-        peer.fail_all();
-        peer.report_lost_leadership(&mut self.leadership_changes);
-        self.support.remove(&mut peer);
-        self.lifecycle.without_data.remove(&region_id);
-        let peer_id = peer.me.id;
-        if peer.is_empty_peer() {
-            tracing::info!(
-                region = region_id.0,
-                peer = peer_id.0,
-                "removing this replica, which never had data"
-            );
-            self.shared.views.remove(region_id);
-            self.out.batch.writes.push(clearing(region_id));
-            return;
+        // These mark the peer as removed, and so does its own log. The applier finishes a snapshot or a command.
+        DestroyStage::Idle => begin_end(host, region_id),
+        // The applier finishes the entries that it has, and upkeep copies the data to the trash.
+        DestroyStage::Copied(RemovedPeer { peer_id, range, .. }) => {
+            record_end(host, region_id, peer_id, Some(range));
         }
+        // The log writer syncs the record, `ApplyWorker::destroy` deletes the data, and upkeep flushes.
+        DestroyStage::Flushed(peer_id) => on_ended(host, region_id, peer_id),
+    }
+}
+
+/// Ends a peer that was removed and has nothing under way.
+fn begin_end(host: &mut Host<'_, impl Peers>, region_id: RegionId) {
+    let Some(peer) = host.peers.get_mut(&region_id) else { return };
+    if let Some(closing) = peer.state_mut().closing.take() {
+        return close::close_peer(host, region_id, &closing);
+    }
+    let is_empty = membership::is_empty_peer(peer);
+    if !is_empty && !host.shared.directory.begin_change(region_id) {
+        // The snapshot of a neighbour is about to end this peer, unless Raft refuses it in this round.
+        return host.peers.touch(region_id);
+    }
+    let Some(mut peer) = host.peers.remove(&region_id) else { return };
+    peer.fail_all();
+    host.peers.retire(&mut peer);
+    host.lifecycle.without_data.remove(&region_id);
+    let peer_id = peer.me().id;
+    if is_empty {
+        tracing::info!(region = region_id.0, peer = peer_id.0, "removing this replica, which never had data");
+        host.shared.views.remove(region_id);
+        host.out.batch.writes.push(clearing(region_id));
+        return;
+    }
+    tracing::info!(
+        region = region_id.0,
+        peer = peer_id.0,
+        "destroying this replica: it was removed from its region"
+    );
+    host.lifecycle.endings.insert(region_id, peer_id);
+    if region_id == RegionId::PLACEMENT {
+        host.peers.forget_placement_leader();
+    }
+    let Some(region) = peer.region() else { return record_end(host, region_id, peer_id, None) };
+    let removed = RemovedPeer { region_id, peer_id, range: region.range.clone() };
+    host.out.applies.push((region_id, ApplyMail::Removed(Box::new(removed))));
+}
+
+fn record_end(
+    host: &mut Host<'_, impl Peers>,
+    region_id: RegionId,
+    peer_id: PeerId,
+    range: Option<KeyRange>,
+) {
+    host.record(region_id, None, LifecycleChange::Destroy { region_id, peer_id, range }, Effect::Destroy);
+}
+
+/// Lets the region have another peer here: nothing is left of this one but its tombstone.
+fn on_ended(host: &mut Host<'_, impl Peers>, region_id: RegionId, peer_id: PeerId) {
+    if host.lifecycle.endings.get(&region_id) == Some(&peer_id) {
         tracing::info!(
             region = region_id.0,
             peer = peer_id.0,
-            "destroying this replica: it was removed from its region"
+            "this replica is destroyed, and its data is deleted"
         );
-        self.lifecycle.endings.insert(region_id, peer_id);
-        if region_id == RegionId::PLACEMENT {
-            self.report_placement_leader(None, None);
-        }
-        let Some(region) = peer.region() else { return self.record_end(region_id, peer_id, None) };
-        let removed = RemovedPeer { region_id, peer_id, range: region.range.clone() };
-        self.out.applies.push((region_id, ApplyMail::Removed(Box::new(removed))));
-    }
-
-    fn record_end(&mut self, region_id: RegionId, peer_id: PeerId, range: Option<KeyRange>) {
-        self.record(region_id, None, LifecycleChange::Destroy { region_id, peer_id, range }, Effect::Destroy);
-    }
-
-    /// Takes over the end of a peer that an earlier run has recorded; upkeep finishes it.
-    pub(crate) fn resume_end(&mut self, region_id: RegionId, peer_id: PeerId) {
-        self.lifecycle.endings.insert(region_id, peer_id);
-    }
-
-    /// Lets the region have another peer here: nothing is left of this one but its tombstone.
-    fn on_ended(&mut self, region_id: RegionId, peer_id: PeerId) {
-        if self.lifecycle.endings.get(&region_id) == Some(&peer_id) {
-            tracing::info!(
-                region = region_id.0,
-                peer = peer_id.0,
-                "this replica is destroyed, and its data is deleted"
-            );
-            self.lifecycle.endings.remove(&region_id);
-            self.retry_claims();
-        }
-    }
-
-    /// Returns whether a peer of this id must not begin here: it has ended here, or another peer's data is still being
-    /// deleted.
-    pub(super) fn is_barred(&self, region_id: RegionId, peer_id: PeerId) -> bool {
-        if self.lifecycle.endings.contains_key(&region_id) || self.lifecycle.expected.contains(&region_id) {
-            return true;
-        }
-        let tombstone = self.shared.kv.get(&keys::tombstone_key(region_id, peer_id));
-        self.shared.damage.or_damage(region_id, "read a tombstone", tombstone).is_none_or(|row| row.is_some())
+        host.lifecycle.endings.remove(&region_id);
+        split::retry_claims(host);
     }
 }
 
@@ -130,7 +138,7 @@ impl ApplyWorker {
     /// acknowledged.
     pub(crate) fn pass_to_trash(&mut self, removed: Box<RemovedPeer>) {
         self.commit();
-        self.shared.router.upkeep.send(UpkeepMail::Removed(removed));
+        self.parts.router.upkeep.send(UpkeepMail::Removed(removed));
     }
 
     /// Deletes the data of a peer whose end is recorded, and answers the reads that wait for it.
@@ -143,21 +151,21 @@ impl ApplyWorker {
             }
         }
         // New reads no longer find the data. A read that has found it checks the view again behind its engine snapshot.
-        if let Some(view) = self.shared.views.find(region_id) {
+        if let Some(view) = self.parts.views.find(region_id) {
             view.update(|state| state.region = None);
         }
-        self.shared.views.remove(region_id);
-        let written = write_record(&*self.shared.kv, &record, |rows| {
+        self.parts.views.remove(region_id);
+        let written = write_record(&*self.parts.kv, &record, |rows| {
             write_effect(&record.change, rows);
             Ok(())
         });
-        if self.shared.damage.or_damage(region_id, "destroy a replica", written).is_none() {
+        if self.parts.damage.or_damage(region_id, "destroy a replica", written).is_none() {
             return;
         }
-        self.shared.damage.on_peer_ended(region_id);
-        self.shared.meta.remove(region_id);
-        self.shared.meta.end_change(region_id);
-        self.shared.router.upkeep.send(UpkeepMail::RecordApplied(Box::new(record)));
+        self.parts.damage.on_peer_ended(region_id);
+        self.parts.directory.remove(region_id);
+        self.parts.directory.end_change(region_id);
+        self.parts.router.upkeep.send(UpkeepMail::RecordApplied(Box::new(record)));
     }
 }
 
@@ -175,20 +183,17 @@ pub(super) fn write_effect(change: &LifecycleChange, rows: &mut KvBatch) {
 /// begins in their place until the logs are gone. (Nothing can have begun: a record goes in one batch with its peer's
 /// log.)
 pub(crate) fn ending_peers(records: &[LifecycleRecord]) -> BTreeMap<RegionId, PeerId> {
-    let mut ending = BTreeMap::new();
-    for record in records {
-        match &record.change {
-            LifecycleChange::Destroy { region_id, peer_id, .. } => {
-                ending.insert(*region_id, *peer_id);
-            }
-            LifecycleChange::Merge { source, .. } => {
-                ending.insert(source.region_id, source.peer_id);
-            }
-            LifecycleChange::Snapshot { ended, .. } => {
-                ending.extend(ended.iter().map(|ended| (ended.region_id, ended.peer_id)));
-            }
-            LifecycleChange::Create { .. } | LifecycleChange::Split { .. } => {}
+    records.iter().flat_map(|record| ended_by(&record.change)).collect()
+}
+
+/// Returns the peers that end with a change.
+pub(super) fn ended_by(change: &LifecycleChange) -> Vec<(RegionId, PeerId)> {
+    match change {
+        LifecycleChange::Destroy { region_id, peer_id, .. } => vec![(*region_id, *peer_id)],
+        LifecycleChange::Merge { source, .. } => vec![(source.region_id, source.peer_id)],
+        LifecycleChange::Snapshot { ended, .. } => {
+            ended.iter().map(|it| (it.region_id, it.peer_id)).collect()
         }
+        LifecycleChange::Create { .. } | LifecycleChange::Split { .. } => Vec::new(),
     }
-    ending
 }

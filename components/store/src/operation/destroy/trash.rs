@@ -16,8 +16,8 @@ use kv::rows::{RegionRows, Walk};
 use types::Instant;
 
 use crate::{
+    condition::damage::{Cause, Damage, is_kv_damage},
     disk::codec::ApplyState,
-    health::damage::{Cause, Damage, is_kv_damage},
     limits::{TRASH_DELETIONS_MAX, TRASH_KEPT, TRASH_ROOM_PART, TRASH_SLICE_BYTES},
     mail::{DestroyStage, OperationMail, RemovedPeer},
     router::Router,

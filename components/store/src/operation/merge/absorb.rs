@@ -6,20 +6,21 @@
 
 use std::sync::Arc;
 
-use engine::{EndedPeer, KvBatch, KvEngine, LifecycleChange, LifecycleRecord, LogWrite};
+use engine::{EndedPeer, KvBatch, KvEngine, LifecycleChange, LifecycleRecord};
 use kv::keys;
 use types::{LogPosition, PastEnd, Region, RegionId, SplitTrace};
 
 use crate::{
     apply::ApplyWorker,
+    condition::damage::Cause,
     disk::codec::{self, ApplyState, RegionRow},
-    health::damage::Cause,
-    mail::{AbsorbDraft, ApplyMail, Closing, Effect, ReachedCommand, UpkeepMail},
+    mail::{AbsorbDraft, ApplyMail, Closing, Effect, OperationMail, ReachedCommand, UpkeepMail},
     operation::{
+        Context, Host, Peers, Rewrite,
         close::bury,
         rows::{keep_past_ends, put_rows, write_record},
     },
-    round::RaftWorker,
+    replica::Replica,
 };
 
 impl AbsorbDraft {
@@ -43,48 +44,42 @@ pub(in crate::operation) fn merged(target: &Region, source: &Region) -> Region {
     region
 }
 
-impl RaftWorker {
-    /// Closes the source's peer on this store. The record follows when it is closed.
-    pub(super) fn close_source(&mut self, draft: AbsorbDraft) {
-        let (target_id, source_id) = (draft.region.id, draft.source.id);
-        let Some(peer) = self.peers.get_mut(&target_id) else { return };
-        let closing = Closing {
-            closed_by: target_id,
-            behind: Some(draft.frozen.index),
-            successor: Some(Arc::new(draft.region.clone())),
-        };
-        peer.operations.reached = Some(Box::new(ReachedCommand::Absorb(draft)));
-        self.request_close(source_id, closing);
-    }
+/// Closes the source's peer on this store. The record follows when it is closed.
+pub(super) fn close_source(host: &mut Host<'_, impl Peers>, draft: AbsorbDraft) {
+    let (target_id, source_id) = (draft.region.id, draft.source.id);
+    let Some(peer) = host.peers.get_mut(&target_id) else { return };
+    let closing = Closing {
+        closed_by: target_id,
+        behind: Some(draft.frozen.index),
+        successor: Some(Arc::new(draft.region.clone())),
+    };
+    peer.state_mut().begin_rewrite(Rewrite::Command(Box::new(ReachedCommand::Absorb(draft))));
+    host.shared.router.send_operation(source_id, OperationMail::Close(Box::new(closing)));
+}
 
-    /// Writes the record of a merge whose source is closed.
-    pub(super) fn record_merge(&mut self, target_id: RegionId) {
-        let Some(peer) = self.peers.get_mut(&target_id) else { return };
-        let Some(reached) = peer.operations.reached.as_deref_mut() else { return };
-        let ReachedCommand::Absorb(draft) = std::mem::replace(reached, ReachedCommand::Recorded) else {
-            return;
-        };
-        let store_id = self.shared.ident.store_id;
-        let Some(ended) = draft.source.find_peer_on(store_id) else {
-            let error = format!("its source, region {}, has no replica here", draft.source.id);
-            return self
-                .shared
-                .damage
-                .report(target_id, Cause::Peer { doing: "record a merge", error: &error });
-        };
-        // It holds the commit index, which a start without a quorum needs to repeat the merge.
-        let raft_state = Some(peer.raft_state());
-        self.out.batch.writes.push(LogWrite { region_id: target_id, raft_state, ..LogWrite::default() });
-        let source = EndedPeer { region_id: draft.source.id, peer_id: ended.id, range: draft.source.range };
-        let change = LifecycleChange::Merge {
-            region: draft.region,
-            position: draft.position,
-            change_id: draft.change_id,
-            source,
-            frozen: draft.frozen,
-        };
-        self.record(target_id, Some((target_id, draft.position.index)), change, Effect::Merge);
-    }
+/// Writes the record of a merge whose source is closed.
+pub(super) fn record_merge(host: &mut Host<'_, impl Peers>, target_id: RegionId) {
+    let Some(peer) = host.peers.get_mut(&target_id) else { return };
+    let Some(reached) = peer.state_mut().reached_mut() else { return };
+    let ReachedCommand::Absorb(draft) = std::mem::replace(reached, ReachedCommand::Recorded) else {
+        return;
+    };
+    let store_id = host.shared.ident.store_id;
+    let Some(ended) = draft.source.find_peer_on(store_id) else {
+        let error = format!("its source, region {}, has no replica here", draft.source.id);
+        return host.shared.damage.report(target_id, Cause::Peer { doing: "record a merge", error: &error });
+    };
+    // It holds the commit index, which a start without a quorum needs to repeat the merge.
+    host.out.write_state(target_id, peer.raft_state());
+    let source = EndedPeer { region_id: draft.source.id, peer_id: ended.id, range: draft.source.range };
+    let change = LifecycleChange::Merge {
+        region: draft.region,
+        position: draft.position,
+        change_id: draft.change_id,
+        source,
+        frozen: draft.frozen,
+    };
+    host.record(target_id, Some((target_id, draft.position.index)), change, Effect::Merge);
 }
 
 impl ApplyWorker {
@@ -92,26 +87,26 @@ impl ApplyWorker {
     pub(in crate::operation) fn absorb(&mut self, record: LifecycleRecord) {
         let LifecycleChange::Merge { region, source, .. } = &record.change else { return };
         let (target_id, source_id) = (region.id, source.region_id);
-        let kv = &*self.shared.kv;
+        let kv = &*self.parts.kv;
         let written = write_record(kv, &record, |rows| write_effect(kv, &record.change, rows));
-        if self.shared.damage.or_damage(target_id, "merge two regions", written).is_none() {
+        if self.parts.damage.or_damage(target_id, "merge two regions", written).is_none() {
             return;
         }
-        self.shared.meta.absorb(&Arc::new(region.clone()), source_id);
+        self.parts.directory.absorb(&Arc::new(region.clone()), source_id);
         let region = target_id.0;
         tracing::info!(name: telemetry::EVENT, region, "region {region} has absorbed region {source_id}");
         let before = self.regions.remove(&target_id);
         let (paused, reads) =
             before.map(|mut applier| (applier.take_paused(), applier.take_waiting())).unzip();
-        self.shared.views.remove(source_id);
+        self.parts.views.remove(source_id);
         self.open(target_id);
         if let Some(applier) = self.regions.get_mut(&target_id) {
             applier.set_waiting(reads.unwrap_or_default());
             self.effects.dirty.insert(target_id);
         }
         self.commit();
-        self.shared.meta.end_change(target_id);
-        self.shared.router.upkeep.send(UpkeepMail::RecordApplied(Box::new(record)));
+        self.parts.directory.end_change(target_id);
+        self.parts.router.upkeep.send(UpkeepMail::RecordApplied(Box::new(record)));
         for committed in paused.unwrap_or_default() {
             self.on_mail(ApplyMail::Commit(committed));
         }

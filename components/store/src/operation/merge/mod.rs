@@ -19,7 +19,7 @@
 //!
 //! 1. [`crate::merge_part`]: the part that a region has in a merge. It is a replicated row, so it survives crashes and is in every
 //!    snapshot.
-//! 2. [`step`]: the checks of the steps, and their effects on appliers. Every peer comes to the same result.
+//! 2. [`mod@step`]: the checks of the steps, and their effects on appliers. Every peer comes to the same result.
 //! 3. [`drive`]: the leaders propose the next step. A new leader goes on where the old one stopped.
 //! 4. [`absorb`]: the applier of the target stops at `Absorb`. The source's peer on this store applies its log up to
 //!    the `Freeze` and [closes](super::close). One record and one KV batch extend the target and end the source.
@@ -54,31 +54,32 @@ mod step;
 
 use types::{Instant, RegionId};
 
+pub(crate) use self::drive::resume_merge;
 pub(super) use self::{
     absorb::{merged, write_effect},
+    drive::{Merging, advance, finish, note_part},
     step::{changing, check},
 };
-use crate::{mail::MergeStage, round::RaftWorker};
+use super::{Context, Host, Peers};
+use crate::mail::MergeStage;
 
-impl RaftWorker {
-    /// Takes a merge from one stage to the next. Each comment names the work of others up to the next arm.
-    pub(super) fn advance_merge(&mut self, now: Instant, region_id: RegionId, stage: MergeStage) {
-        match stage {
-            MergeStage::Requested(merge, responder) => {
-                let source = self.shared.views.find(merge.source_id).and_then(|view| view.region());
-                self.with_peer(region_id, |peer, _| peer.start_merge(now, &merge, source, responder));
-            }
-            // The target applies `Hold`.
-            MergeStage::FreezeWanted(request) => {
-                self.with_peer(region_id, |peer, _| peer.on_freeze_wanted(now, request));
-            }
-            // The source applies `Freeze`, and then decides by `Seal` or `Thaw`.
-            MergeStage::SourceMoved => self.with_peer(region_id, |peer, _| peer.operations.hasten_merge(now)),
-            // The target's leader proposes `Absorb`. Or it proposes `Release`, and the merge ends there.
-            MergeStage::Reached(draft) => self.close_source(*draft),
-            // The source's peer applies its log up to the `Freeze`.
-            MergeStage::SourceClosed => self.record_merge(region_id),
-            // The log writer syncs the record, and `ApplyWorker::absorb` extends the target.
+/// Takes a merge from one stage to the next. Each comment names the work of others up to the next arm.
+pub(super) fn step(host: &mut Host<'_, impl Peers>, now: Instant, region_id: RegionId, stage: MergeStage) {
+    match stage {
+        MergeStage::Requested(merge, responder) => {
+            let source = host.shared.views.find(merge.source_id).and_then(|view| view.region());
+            host.with_peer(region_id, |peer, _| drive::start(peer, now, &merge, source, responder));
         }
+        // The target applies `Hold`.
+        MergeStage::FreezeWanted(request) => {
+            host.with_peer(region_id, |peer, _| drive::on_freeze_wanted(peer, now, request));
+        }
+        // The source applies `Freeze`, and then decides by `Seal` or `Thaw`.
+        MergeStage::SourceMoved => host.with_peer(region_id, |peer, _| peer.state_mut().merge.hasten(now)),
+        // The target's leader proposes `Absorb`. Or it proposes `Release`, and the merge ends there.
+        MergeStage::Reached(draft) => absorb::close_source(host, *draft),
+        // The source's peer applies its log up to the `Freeze`.
+        MergeStage::SourceClosed => absorb::record_merge(host, region_id),
+        // The log writer syncs the record, and `ApplyWorker::absorb` extends the target.
     }
 }

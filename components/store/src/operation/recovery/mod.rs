@@ -7,6 +7,7 @@ mod survey;
 
 use types::{RecoveryOrder, Region, RegionId};
 
+pub(super) use self::{bootstrap::on_bootstrap, force::on_force};
 use crate::{
     error::{Error, Result},
     handle::Store,

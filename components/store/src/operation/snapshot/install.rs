@@ -30,19 +30,19 @@ impl ApplyWorker {
         tracing::info!(region = region_id.0, index = position.index.0, "install snapshot");
         for EndedPeer { region_id, .. } in ended {
             // A read that has found the data checks the view again behind its engine snapshot.
-            if let Some(view) = self.shared.views.find(*region_id) {
+            if let Some(view) = self.parts.views.find(*region_id) {
                 view.update(|state| state.region = None);
             }
-            self.shared.views.remove(*region_id);
+            self.parts.views.remove(*region_id);
         }
-        let kv = &*self.shared.kv;
+        let kv = &*self.parts.kv;
         let written = write_record(kv, &record, |rows| write_effect(kv, &record.change, rows));
-        if self.shared.damage.or_damage(region_id, "install a snapshot", written).is_none() {
+        if self.parts.damage.or_damage(region_id, "install a snapshot", written).is_none() {
             return;
         }
         for EndedPeer { region_id, .. } in ended {
-            self.shared.meta.remove(*region_id);
-            self.shared.meta.end_change(*region_id);
+            self.parts.directory.remove(*region_id);
+            self.parts.directory.end_change(*region_id);
         }
         // Reads that waited for an index may find it reached now.
         let waiting = self.regions.remove(&region_id).map(|mut applier| applier.take_waiting());
@@ -50,15 +50,15 @@ impl ApplyWorker {
         if let Some(applier) = self.regions.get_mut(&region_id) {
             applier.set_waiting(waiting.unwrap_or_default());
             applier.set_measured(size);
-            if self.shared.version.get().has(Feature::SnapshotSources) {
+            if self.parts.version.get().has(Feature::SnapshotSources) {
                 applier.state.copied_from = source;
             }
             self.effects.dirty.insert(region_id);
         }
         // The keys are the region's now: from here on the directory, and not the reservation, keeps other regions away.
         self.commit();
-        self.shared.meta.release(region_id);
-        self.shared.router.upkeep.send(UpkeepMail::RecordApplied(Box::new(record)));
+        self.parts.directory.release(region_id);
+        self.parts.router.upkeep.send(UpkeepMail::RecordApplied(Box::new(record)));
     }
 }
 

@@ -31,18 +31,23 @@ use engine::KvEngine;
 use types::{Instant, Pacer, RegionId, StoreId};
 
 pub(crate) use self::install::delete_stray_files;
-pub(super) use self::install::{check_files, write_effect};
+pub(super) use self::{
+    accept::{
+        Incoming, accept_snapshot, drop_refused_snapshot, finish_install, install_recorded, send_snapshot,
+    },
+    install::{check_files, write_effect},
+};
 use self::{queue::Queue, receive::Receiving, send::Sending};
+use super::{Context, Host, Peers};
 use crate::{
     background::Background,
-    directory::Meta,
-    health::{damage::Damage, own::OwnHealth},
+    condition::{damage::Damage, own::OwnHealth},
+    directory::RegionDirectory,
     ledger::Ledger,
     mail::{SnapshotMail, SnapshotStage},
     message::{Lane, SnapshotMessage, StoreMessage},
     outbox::Outbox,
     ports::Transport,
-    round::RaftWorker,
     router::Router,
     shared::{Shared, parts},
     view::Views,
@@ -55,25 +60,23 @@ parts! {
     health: OwnHealth,
     kv: dyn KvEngine,
     ledger: Ledger,
-    meta: Meta,
+    directory: RegionDirectory,
     router: Router,
     views: Views,
 }
 
-impl RaftWorker {
-    /// Takes a snapshot from one stage to the next. Each comment names the work of others up to the next arm.
-    pub(super) fn advance_snapshot(&mut self, now: Instant, region_id: RegionId, stage: SnapshotStage) {
-        match stage {
-            // Raft asks for the snapshot (`Peer::send_snapshot`), and the two snapshot workers transfer the data.
-            SnapshotStage::Sent(to, outcome) => {
-                self.with_peer(region_id, |peer, _| peer.group.report_snapshot(now, to, outcome));
-            }
-            SnapshotStage::Received(received) => self.on_snapshot_received(now, received),
-            // Raft accepts it (`Peer::accept_snapshot`), and the log writer syncs the record (`Peer::install_recorded`).
-            SnapshotStage::Closed(closed) => {
-                self.with_peer(region_id, |peer, out| peer.on_closed(closed, out))
-            } // Once no absorbed peer is left, `ApplyWorker::install_snapshot` replaces the data.
+/// Takes a snapshot from one stage to the next. Each comment names the work of others up to the next arm.
+pub(super) fn step(host: &mut Host<'_, impl Peers>, now: Instant, region_id: RegionId, stage: SnapshotStage) {
+    match stage {
+        // Raft asks for the snapshot (`send_snapshot`), and the two snapshot workers transfer the data.
+        SnapshotStage::Sent(to, outcome) => {
+            host.with_peer(region_id, |peer, _| peer.report_snapshot(now, to, outcome));
         }
+        SnapshotStage::Received(received) => accept::on_received(host, now, received),
+        // Raft accepts it (`accept_snapshot`), and the log writer syncs the record (`install_recorded`).
+        SnapshotStage::Closed(closed) => {
+            host.with_peer(region_id, |peer, out| accept::on_absorbed_closed(peer, closed, out))
+        } // Once no absorbed peer is left, `ApplyWorker::install_snapshot` replaces the data.
     }
 }
 

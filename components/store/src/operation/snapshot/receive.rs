@@ -103,7 +103,7 @@ impl SnapshotWorker {
         if self.parts.kv.stats().is_crowded {
             return Err(queue::COMPACTING.to_owned());
         }
-        if self.parts.meta.reserved_count() >= SNAPSHOTS_WAITING_MAX {
+        if self.parts.directory.reserved_count() >= SNAPSHOTS_WAITING_MAX {
             return Err(queue::NOT_INSTALLED.to_owned());
         }
         let region_id = header.region.id;
@@ -120,7 +120,7 @@ impl SnapshotWorker {
             }
         }
         if region_id != RegionId::PLACEMENT
-            && let Some(other) = self.parts.meta.find_obstacle(&header.region)
+            && let Some(other) = self.parts.directory.find_obstacle(&header.region)
         {
             return Err(format!("region {other} has some of these keys here"));
         }
@@ -150,7 +150,7 @@ impl SnapshotWorker {
         }
         // Only the disk bounds a transfer, which ends when the reserve is reached.
         let checked =
-            if self.is_disk_full { Err("the disk is full") } else { receiving.check_rows(&chunk.pairs) };
+            if self.is_disk_full { Err(queue::DISK_FULL) } else { receiving.check_rows(&chunk.pairs) };
         let size = match checked {
             Ok(size) => size,
             Err(reason) => {

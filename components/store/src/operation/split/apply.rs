@@ -26,16 +26,16 @@ impl ApplyWorker {
         let parent = region.id;
         // Behind a snapshot that came meanwhile there is nothing to divide.
         let Some(applier) = self.regions.get_mut(&parent).filter(|applier| applier.is_paused()) else {
-            return self.shared.meta.end_change(parent);
+            return self.parts.directory.end_change(parent);
         };
         if children.iter().any(|child| child.is_dropped) {
             // Keys go while reads in the parent's old range may still be answered: the view makes those reads start
             // again.
             applier.view.update(|view| view.installing_to = position.index);
         }
-        let kv = &*self.shared.kv;
+        let kv = &*self.parts.kv;
         let written = write_record(kv, &record, |rows| write_effect(kv, &record.change, rows));
-        if self.shared.damage.or_damage(parent, "split a region", written).is_none() {
+        if self.parts.damage.or_damage(parent, "split a region", written).is_none() {
             return;
         }
         let count = births.len() + 1;
@@ -50,31 +50,20 @@ impl ApplyWorker {
         let sizes: BTreeMap<_, _> =
             regions.iter().map(|region| region.id).zip(sizes.iter().map(SizeEstimate::estimate)).collect();
         for birth in &births {
-            let (child, first) = (birth.region(), birth.first());
-            self.shared.views.insert(
-                child.id,
-                RegionView::new(ViewState {
-                    region: Some(Arc::clone(child)),
-                    term: first.term,
-                    last: first,
-                    applied: first,
-                    size: sizes.get(&child.id).copied().unwrap_or_default(),
-                    commit_index: first.index,
-                    ..ViewState::new(child.id, birth.me())
-                }),
-            );
+            let size = sizes.get(&birth.region.id).copied().unwrap_or_default();
+            self.parts.views.insert(birth.region.id, RegionView::new(ViewState { size, ..birth.view() }));
         }
-        let regions = std::iter::once(&divided).chain(births.iter().map(Birth::region));
-        self.shared.meta.set_all(regions);
-        self.shared.meta.end_change(parent);
+        let regions = std::iter::once(&divided).chain(births.iter().map(|birth| &birth.region));
+        self.parts.directory.set_all(regions);
+        self.parts.directory.end_change(parent);
         // The parent is published before its children can be heard of.
         self.commit();
         for birth in births {
-            let child = birth.region().id;
-            self.shared.router.send_apply(child, ApplyMail::Open(child));
-            self.shared.router.send_operation(child, OperationMail::Split(SplitStage::Born(Box::new(birth))));
+            let child = birth.region.id;
+            self.parts.router.send_apply(child, ApplyMail::Open(child));
+            self.parts.router.send_operation(child, OperationMail::Split(SplitStage::Born(Box::new(birth))));
         }
-        self.shared.router.upkeep.send(UpkeepMail::RecordApplied(Box::new(record)));
+        self.parts.router.upkeep.send(UpkeepMail::RecordApplied(Box::new(record)));
         for committed in waiting {
             self.on_mail(ApplyMail::Commit(committed));
         }
@@ -89,8 +78,8 @@ impl ApplyWorker {
         parent: ApplyState,
     ) {
         for (region, size) in regions.iter().zip(sizes).filter(|(_, size)| !size.is_rough) {
-            let Some(birth) = births.iter().find(|birth| birth.region().id == region.id) else { continue };
-            let state = ApplyState { position: birth.first(), size: *size, ..parent };
+            let Some(birth) = births.iter().find(|birth| birth.region.id == region.id) else { continue };
+            let state = ApplyState { position: birth.first, size: *size, ..parent };
             let key = keys::apply_state_key(region.id);
             self.round.batch_mut().put(&[&key], &[&codec::encode_apply_state(&state)]);
         }

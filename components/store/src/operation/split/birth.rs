@@ -13,8 +13,9 @@ use types::{
 
 use crate::{
     mail::{Birth, ChildDraft, Claim},
-    peer::{Peer, PeerStart, options},
-    round::RaftWorker,
+    operation::{Host, Peers},
+    replica::{PeerStart, options},
+    view::ViewState,
 };
 
 impl Birth {
@@ -60,16 +61,16 @@ impl Birth {
         }
     }
 
-    pub(in crate::operation) fn region(&self) -> &Arc<Region> {
-        &self.region
-    }
-
-    pub(in crate::operation) fn me(&self) -> PeerIdentity {
-        self.me
-    }
-
-    pub(in crate::operation) fn first(&self) -> LogPosition {
-        self.first
+    /// Returns the first view of the region.
+    pub(in crate::operation) fn view(&self) -> ViewState {
+        ViewState {
+            region: Some(Arc::clone(&self.region)),
+            term: self.first.term,
+            last: self.first,
+            applied: self.first,
+            commit_index: self.first.index,
+            ..ViewState::new(self.region.id, self.me)
+        }
     }
 
     fn configuration(&self) -> (Index, ConfigurationChange) {
@@ -93,43 +94,41 @@ pub(super) fn first_position(parent: &LogPosition, child: RegionId) -> LogPositi
     LogPosition { index: Index::FIRST, term: Term::FIRST, chain: parent.chain.of_child(child) }
 }
 
-impl RaftWorker {
-    /// Starts the peer of a child whose rows and view are there.
-    pub(in crate::operation) fn on_born(&mut self, now: Now, birth: Birth) {
-        let region_id = birth.region.id;
-        self.lifecycle.expected.remove(&region_id);
-        let Some(view) = self.shared.views.find(region_id) else { return };
-        let configurations = vec![birth.configuration()];
-        let Birth { region, me, hard_state, vote_not_before, first, leads, is_disputed } = birth;
-        let initial = InitialState {
-            hard_state,
-            truncated: first,
-            last: first,
-            configurations,
-            applied: first.index,
-            vote_not_before: vote_not_before.max(now.monotonic).max(self.shared.vote_not_before),
-        };
-        let mut group = RaftGroup::new(options(&self.shared, me, region_id), initial, now.monotonic);
-        if leads && hard_state.term == Term::FIRST && hard_state.vote == Some(me.id) {
-            group.lead_at_birth(now.monotonic);
-        } else {
-            group.greet_at_birth();
-        }
-        tracing::info!(region = region_id.0, peer = me.id.0, leads, "created this replica by a split");
-        let start = PeerStart {
-            region_id,
-            me,
-            group,
-            view,
-            announced_range: None,
-            region: Some(region),
-            applied_term: first.term,
-            last_command: None,
-        };
-        self.add_peer(Peer::new(now.monotonic, start));
-        if is_disputed {
-            self.note_dispute(region_id);
-        }
-        self.touch(region_id);
+/// Starts the peer of a child whose rows and view are there.
+pub(super) fn on_born(host: &mut Host<'_, impl Peers>, now: Now, birth: Birth) {
+    let region_id = birth.region.id;
+    host.lifecycle.expected.remove(&region_id);
+    let Some(view) = host.shared.views.find(region_id) else { return };
+    let configurations = vec![birth.configuration()];
+    let Birth { region, me, hard_state, vote_not_before, first, leads, is_disputed } = birth;
+    let initial = InitialState {
+        hard_state,
+        truncated: first,
+        last: first,
+        configurations,
+        applied: first.index,
+        vote_not_before: vote_not_before.max(now.monotonic).max(host.shared.vote_not_before),
+    };
+    let mut group = RaftGroup::new(options(host.shared, me, region_id), initial, now.monotonic);
+    if leads && hard_state.term == Term::FIRST && hard_state.vote == Some(me.id) {
+        group.lead_at_birth(now.monotonic);
+    } else {
+        group.greet_at_birth();
     }
+    tracing::info!(region = region_id.0, peer = me.id.0, leads, "created this replica by a split");
+    let start = PeerStart {
+        region_id,
+        me,
+        group,
+        view,
+        announced_range: None,
+        region: Some(region),
+        applied_term: first.term,
+        last_command: None,
+    };
+    host.start_peer(now.monotonic, start);
+    if is_disputed {
+        host.peers.note_dispute(region_id, host.out);
+    }
+    host.peers.touch(region_id);
 }

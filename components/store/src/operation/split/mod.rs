@@ -34,26 +34,30 @@ mod sessions;
 use actor::Now;
 use types::{RegionCommand, RegionId};
 
-pub(super) use self::{apply::write_effect, plan::check};
-use crate::{mail::SplitStage, round::RaftWorker};
+pub(super) use self::{
+    apply::write_effect,
+    oversized::{Oversized, report_oversized},
+    plan::check,
+    record::retry_claims,
+};
+use super::{Host, Peers, propose};
+use crate::mail::SplitStage;
 
-impl RaftWorker {
-    /// Takes a split from one stage to the next. Each comment names the work of other actors up to the next arm.
-    pub(super) fn advance_split(&mut self, now: Now, region_id: RegionId, stage: SplitStage) {
-        match stage {
-            SplitStage::Oversized { version, keys } => {
-                self.with_peer(region_id, |peer, _| peer.on_oversized(now.monotonic, version, keys));
-            }
-            // Placement names the new regions and their peers.
-            SplitStage::Requested(split, responder) => self.with_peer(region_id, |peer, _| {
-                peer.propose_command(now.monotonic, RegionCommand::Split(*split), responder);
-            }),
-            // Raft commits the command, and the applier of each peer drafts the new descriptors.
-            SplitStage::Reached(draft) => self.claim_children(*draft),
-            SplitStage::Claim { parent, peer_id } => self.on_claim(parent, region_id, peer_id),
-            SplitStage::Claimed { child, claim } => self.on_claimed(region_id, child, claim),
-            // After the last claim the log writer syncs the record, and `ApplyWorker::split` writes the descriptors.
-            SplitStage::Born(birth) => self.on_born(now, *birth),
+/// Takes a split from one stage to the next. Each comment names the work of other actors up to the next arm.
+pub(super) fn step(host: &mut Host<'_, impl Peers>, now: Now, region_id: RegionId, stage: SplitStage) {
+    match stage {
+        SplitStage::Oversized { version, keys } => {
+            host.with_peer(region_id, |peer, _| oversized::on_oversized(peer, now.monotonic, version, keys));
         }
+        // Placement names the new regions and their peers.
+        SplitStage::Requested(split, responder) => host.with_peer(region_id, |peer, _| {
+            propose::propose_command(peer, now.monotonic, RegionCommand::Split(*split), responder);
+        }),
+        // Raft commits the command, and the applier of each peer drafts the new descriptors.
+        SplitStage::Reached(draft) => record::claim_children(host, *draft),
+        SplitStage::Claim { parent, peer_id } => record::on_claim(host, parent, region_id, peer_id),
+        SplitStage::Claimed { child, claim } => record::on_claimed(host, region_id, child, claim),
+        // After the last claim the log writer syncs the record, and `ApplyWorker::split` writes the descriptors.
+        SplitStage::Born(birth) => birth::on_born(host, now, *birth),
     }
 }

@@ -1,0 +1,93 @@
+//! The changes that [leases](crate::lease) and the [old sleep protocol](crate::compat) may make to a peer.
+
+use types::{Instant, PeerId, StoreId, Term};
+
+use super::Peer;
+use crate::{
+    compat::{self, Sleep, SleepPeer},
+    lease::{FortifyState, IdleState, LeasePeer},
+    message::RaftEnvelope,
+    operation::Context,
+    ports::LeadChanges,
+};
+
+impl LeasePeer for Peer {
+    fn fortify_state(&self) -> &FortifyState {
+        &self.fortify
+    }
+
+    fn fortify_state_mut(&mut self) -> &mut FortifyState {
+        &mut self.fortify
+    }
+
+    fn idle_state(&mut self) -> &mut IdleState {
+        &mut self.idle
+    }
+
+    fn receive(&mut self, now: Instant, envelope: RaftEnvelope) -> bool {
+        self.on_message(now, envelope)
+    }
+
+    fn probe_for_operations(&mut self, now: Instant) {
+        if self.operations.needs_answers() {
+            self.probe(now);
+        }
+    }
+
+    fn has_requests(&self) -> bool {
+        self.requests.as_ref().is_some_and(|requests| requests.has_any())
+    }
+
+    fn resume_campaigns(&mut self, now: Instant) -> bool {
+        let was_postponed = self.group.resume_campaigns(now);
+        if was_postponed && self.contact.is_leaderless {
+            self.contact.hasten_question(now);
+        }
+        was_postponed
+    }
+
+    fn relied_on_by(&self, store: StoreId) -> Option<Term> {
+        self.fortify.fortified_from(store).or_else(|| self.compat.agreed_by(store))
+    }
+
+    fn on_unlisted(&mut self, now: Instant, store: StoreId) -> bool {
+        compat::wake_if_led_on(self, now, store)
+    }
+
+    fn report_changes(&mut self, now: Instant, changes: &mut LeadChanges) {
+        self.report(now, changes);
+    }
+
+    fn shrink(&mut self) {
+        self.log_age.iter_mut().for_each(|age| age.shrink());
+        // It has no work: all of them are answered.
+        self.requests = None;
+        self.compat.shrink();
+        let known = self.group.configurations();
+        let is_named =
+            |id: PeerId| known.iter().any(|(_, change)| change.peers.iter().any(|peer| peer.id == id));
+        if let Some(hints) = &mut self.hints {
+            hints.range.take_if(|_| self.region.is_some());
+            hints.contacts.retain(|_, known| !is_named(known.id));
+            hints.quarantined.retain(|id| is_named(*id));
+            hints.notes.on_sleep();
+        }
+        self.hints.take_if(|hints| {
+            hints.range.is_none()
+                && hints.diverged_from.is_none()
+                && !hints.is_disputed
+                && hints.contacts.is_empty()
+                && hints.quarantined.is_empty()
+        });
+    }
+}
+
+impl SleepPeer for Peer {
+    fn sleep(&self) -> &Sleep {
+        &self.compat
+    }
+
+    fn sleep_mut(&mut self) -> &mut Sleep {
+        &mut self.compat
+    }
+}
