@@ -7,6 +7,7 @@ mod documents;
 mod files;
 mod imports;
 mod language;
+mod owners;
 mod released;
 mod sources;
 
