@@ -5,7 +5,7 @@ use std::fmt::Display;
 use types::{Feature, PeerRole, RegionId};
 
 use crate::{
-    condition::damage::{Damage, is_damage},
+    damage::{Damage, is_damage},
     disk::version::ActiveVersion,
     mail::{Isolation, OperationMail},
     router::Router,

@@ -25,7 +25,8 @@
 //!
 //! # Layers
 //!
-//! A module imports only from its own layer and from those below it, and never in a circle.
+//! A module imports only from its own layer and from those below it, and never in a circle. The parts of `health` and `lease`
+//! that all actors read lie in a lower layer than their folders.
 //!
 //! | layer | modules |
 //! | --- | --- |
@@ -38,7 +39,7 @@
 //! | their view of a peer | `replica` |
 //! | other workers and handle | `apply`, `read`, `log_writer`, `handle`, `past` |
 //! | all that actors share | `isolate`, `shared`, `router`, `mail` |
-//! | its parts | `view`, `directory`, `condition`, `disk`, `txn`, `cut`, `admission`, and the other modules |
+//! | its parts | `view`, `directory`, `health/state`, `lease/view`, `damage`, `disk`, `txn`, `cut`, `admission`, and the other modules |
 //! | vocabulary | `ports`, `message`, `request`, `ledger`, `error`, `config`, `limits` |
 //!
 //! Only `peer/` has methods of `Peer`, and only `round/` has methods of `RaftWorker`. One kind of call goes up: `operation` adds
@@ -48,9 +49,9 @@ mod admission;
 mod apply;
 mod background;
 mod compat;
-mod condition;
 mod config;
 mod cut;
+mod damage;
 mod directory;
 mod disk;
 mod error;
@@ -85,13 +86,8 @@ mod txn;
 mod view;
 
 pub use admission::policy::is_light_client;
-pub use condition::{
-    damage::Fatal,
-    fitness::{LeaderPreference, Reason, Unfitness},
-    own::{LaneDelay, StoreCondition},
-    witness::accept_lost_writes,
-};
 pub use config::Config;
+pub use damage::Fatal;
 pub use disk::{
     bootstrap,
     loss::Holdings,
@@ -101,6 +97,11 @@ pub use disk::{
 pub use engine::StoreIdent;
 pub use error::{Error, OpenError, Result};
 pub use handle::{Store, time::ClockLeads};
+pub use health::state::{
+    fitness::{LeaderPreference, Reason, Unfitness},
+    own::{LaneDelay, StoreCondition},
+    witness::accept_lost_writes,
+};
 pub use ledger::{Account, Ledger, Reservation};
 pub use load::{LoadMeter, RegionLoad};
 pub use mail::Unreachable;

@@ -11,8 +11,9 @@ use engine::{LogBatch, LogEngine};
 use types::{Instant, RegionId};
 
 use crate::{
-    condition::{damage::Damage, own::OwnHealth, witness::Witnesses},
+    damage::Damage,
     disk::version::ActiveVersion,
+    health::state::{own::OwnHealth, witness::Witnesses},
     mail::{LogTask, RaftMail},
     outbox::Outbox,
     ports::Transport,

@@ -16,12 +16,8 @@ use types::{PeerId, PeerIdentity, PeerRole, RegionId};
 use crate::{
     apply::ApplyWorker,
     background::Background,
-    condition::{
-        damage::{Damage, Fatal},
-        fence::Fence,
-        own::OwnHealth,
-    },
     config::Config,
+    damage::{Damage, Fatal},
     directory::RegionDirectory,
     disk::{
         codec::{ApplyState, RegionRow},
@@ -29,7 +25,10 @@ use crate::{
     },
     error::OpenError,
     handle::Store,
-    health::Liveness,
+    health::{
+        state::{fence::Fence, own::OwnHealth},
+        worker::Liveness,
+    },
     job::{collector::Collector, expiry::Remover, scrub::Scrubber, sizer::Sizer, upkeep::Upkeep},
     ledger::Ledger,
     log_writer::LogWriter,

@@ -15,11 +15,12 @@ use types::Instant;
 
 use crate::{
     background::Background,
-    condition::{damage::Damage, fence::Fence, own::OwnHealth, witness::Witnesses},
     config::Config,
     cut::{Hold, Pins},
+    damage::Damage,
     directory::RegionDirectory,
     disk::{reclaim::Reclaiming, version::ActiveVersion},
+    health::state::{fence::Fence, own::OwnHealth, witness::Witnesses},
     ledger::Ledger,
     load::Loads,
     message::SupportEpoch,

@@ -13,6 +13,10 @@ use crate::{assert_none, sources::sources};
 const WITHOUT_CIRCLES: &[&str] =
     &["bench/src", "components/ctl/src", "components/placement/src", "components/store/src", "server/src"];
 
+/// Submodules that are a layer of their own, below their parent: the source folder, and the path in it.
+const LOWER_LAYERS: &[(&str, [&str; 2])] =
+    &[("components/store/src", ["health", "state"]), ("components/store/src", ["lease", "view"])];
+
 /// The use of a module by a file of its sibling.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Import {
@@ -29,10 +33,11 @@ struct Import {
 fn imports(folder: &str) -> BTreeSet<Import> {
     let prefix = format!("{folder}/");
     let own = sources().filter_map(|(name, text)| Some((name.strip_prefix(&prefix)?.to_owned(), text)));
-    imports_of(&own.collect())
+    let layers: Vec<_> = LOWER_LAYERS.iter().filter(|it| it.0 == folder).map(|it| it.1).collect();
+    imports_of(&own.collect(), &layers)
 }
 
-fn imports_of(texts: &BTreeMap<String, String>) -> BTreeSet<Import> {
+fn imports_of(texts: &BTreeMap<String, String>, layers: &[[&str; 2]]) -> BTreeSet<Import> {
     let files = texts.iter().map(|(file, text)| (module_path(file), (file, tokens(text))));
     let modules: BTreeMap<_, _> = files.filter(|(own, _)| !own.contains(&"tests")).collect();
     let folders: BTreeSet<_> = modules.keys().filter_map(|own| Some(own.split_last()?.1)).collect();
@@ -44,6 +49,13 @@ fn imports_of(texts: &BTreeMap<String, String>) -> BTreeSet<Import> {
         }
     }
     let mut imports = BTreeSet::new();
+    for layer in layers {
+        assert!(modules.contains_key(&layer[..]), "the layer {layer:?} does not exist");
+        // A parent can use its submodule by a path that the reader does not follow.
+        let (from, to) = (layer[0].to_owned(), layer.join("/"));
+        imports.insert(Import { file: format!("{from}/mod.rs"), from, to, is_local: false });
+    }
+    let top_depth = |path: &[&str]| usize::from(layers.iter().any(|layer| path.starts_with(layer)));
     for (own, (file, tokens)) in &modules {
         imports.extend(outward_paths(tokens).iter().filter_map(|path| {
             let mut path = &absolute(own, path);
@@ -51,7 +63,8 @@ fn imports_of(texts: &BTreeMap<String, String>) -> BTreeSet<Import> {
                 if !modules.contains_key(path.get(..=depth)?) {
                     path = origins.get(&path[..=depth]).filter(|origin| origin.starts_with(&own[..depth]))?;
                 }
-                let (from, to) = (&own[..=depth], path.get(..=depth)?);
+                let (from, to) =
+                    (&own[..=depth.max(top_depth(own))], path.get(..=depth.max(top_depth(path)))?);
                 if from != to {
                     let is_local = depth > 0 && !folders.contains(from) && !folders.contains(to);
                     return Some(Import {
@@ -167,8 +180,21 @@ fn a_circle_in_a_subfolder_counts_only_if_it_crosses_a_folder() {
         ("a/c/inner.rs", "use crate::One;"),
         ("a/d.rs", "use super::One;"),
     ];
-    let imports = imports_of(&texts.map(|(file, text)| (file.to_owned(), text.to_owned())).into());
+    let imports = imports_of(&texts.map(|(file, text)| (file.to_owned(), text.to_owned())).into(), &[]);
     assert_eq!(in_circles(&imports), ["a/b.rs imports a/c", "a/c/inner.rs imports a/b"]);
+}
+
+#[test]
+fn a_lower_layer_may_be_imported_from_below_its_parent_and_imports_nothing_above() {
+    let circles = |low, layers: &[[&str; 2]]| {
+        let texts = [("a/mod.rs", "use crate::b;"), ("a/low.rs", low), ("b.rs", "use crate::a::low;")];
+        in_circles(&imports_of(&texts.map(|(file, text)| (file.to_owned(), text.to_owned())).into(), layers))
+    };
+    let layers = [["a", "low"]];
+    assert_eq!(circles("", &[]), ["a/mod.rs imports b", "b.rs imports a"]);
+    assert!(circles("", &layers).is_empty());
+    assert_eq!(circles("use crate::b;", &layers), ["a/low.rs imports b", "b.rs imports a/low"]);
+    assert_eq!(circles("use super::One;", &layers)[0], "a/low.rs imports a");
 }
 
 #[test]
@@ -182,7 +208,7 @@ fn a_circle_is_found_through_re_exports_and_not_through_tests() {
         ("d/mod.rs", "/// See [`crate::a`].\n#[cfg(test)]\nmod tests {\n    use crate::a;\n}"),
         ("d/tests.rs", "use crate::a;"),
     ];
-    let imports = imports_of(&texts.map(|(file, text)| (file.to_owned(), text.to_owned())).into());
+    let imports = imports_of(&texts.map(|(file, text)| (file.to_owned(), text.to_owned())).into(), &[]);
     assert_eq!(in_circles(&imports), ["a.rs imports b", "b/inner.rs imports c", "c.rs imports a"]);
     let users: Vec<_> = imports.iter().filter(|it| it.to == "d").map(|it| it.file.as_str()).collect();
     assert_eq!(users, ["a.rs", "b/mod.rs"]);

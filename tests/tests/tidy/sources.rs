@@ -88,9 +88,8 @@ fn protobuf_stays_at_the_border() {
 #[test]
 fn damage_is_reported_with_its_region() {
     let (mut violations, mut unused) = (Vec::new(), STORE_ACTIONS.to_vec());
-    let callers = sources().filter(|(name, _)| {
-        name.starts_with("components/store/src") && !name.ends_with("condition/damage.rs")
-    });
+    let callers = sources()
+        .filter(|(name, _)| name.starts_with("components/store/src") && !name.ends_with("src/damage.rs"));
     for (name, source) in callers {
         for (at, _) in source.match_indices(".or_fatal").chain(source.match_indices(".end_store")) {
             // The first argument, which is a literal.

@@ -25,7 +25,7 @@ use super::{
     size::Sizing,
 };
 use crate::{
-    condition::damage,
+    damage,
     directory::RegionDirectory,
     disk::codec::{self, ApplyState, RegionRow, digest_of},
     error::{Error, Result, from_kv},

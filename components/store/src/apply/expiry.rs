@@ -7,8 +7,8 @@ use types::{Instant, RegionId, WallTime};
 
 use super::ApplyWorker;
 use crate::{
-    condition::own::removal_time,
     error::Result,
+    health::state::own::removal_time,
     limits::{EXPIRY_LOOK_INTERVAL, EXPIRY_LOOK_REGIONS_MAX},
     mail::RemoverMail,
     size::{Expiring, SizeEstimate},

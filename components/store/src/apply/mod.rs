@@ -28,14 +28,12 @@ pub(crate) use self::{
 use self::{effects::Effects, lock_waits::Waits, token_waits::TokenWaits};
 use crate::{
     background::Background,
-    condition::{
-        damage::{Cause, Damage},
-        own::OwnHealth,
-    },
     config::Config,
+    damage::{Cause, Damage},
     directory::RegionDirectory,
     disk::version::ActiveVersion,
     error::Error,
+    health::state::own::OwnHealth,
     isolate::Isolator,
     ledger::Ledger,
     load::Loads,

@@ -25,7 +25,7 @@ use self::sleep::{
     settle_offer,
 };
 use crate::{
-    condition::{other::OtherHealth, other_stores::OtherStores},
+    health::state::{other::OtherHealth, other_stores::OtherStores},
     lease::{DigestChanges, LeasePeer},
     limits::{OFFER_TIMEOUTS, SLEEP_ITEMS_MAX},
     message::{Lane, SleepDigest, SleepMessage, SleepOffer, Sleeper, StoreMessage},

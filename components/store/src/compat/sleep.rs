@@ -11,7 +11,7 @@ use types::{Feature, Incarnation, Instant, PeerId, StoreId, Term};
 
 use super::SleepPeer;
 use crate::{
-    condition::other::OtherHealth,
+    health::state::other::OtherHealth,
     limits::{AWAKE_MIN, AWAKE_PEERS_AMPLE, OFFER_RETRY_MAX, OFFER_RETRY_MIN},
     message::{SleepOffer, Sleeper},
     shared::Shared,

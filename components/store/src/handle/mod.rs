@@ -26,9 +26,9 @@ use crate::{
         policy::{Overload, refuses_unseen},
         waiting::refuse_late,
     },
-    condition::{fitness::LeaderPreference, own::StoreCondition},
     disk::codec,
     error::Error,
+    health::state::{fitness::LeaderPreference, own::StoreCondition},
     ledger::{Account, Ledger},
     load::LoadMeter,
     mail::{

@@ -9,11 +9,11 @@ use raft::{PeerStatus, Replication};
 use types::{Instant, StoreId};
 
 use crate::{
-    condition::{
+    disk::space::Space,
+    health::state::{
         fitness::{Ability, LeaderPreference, Reason, Unfitness},
         other::OtherHealth,
     },
-    disk::space::Space,
     limits::{DRAIN_INTERVAL, HAND_OVER_INTERVAL, SILENT_AFTER},
     operation::Context,
     peer::Peer,

@@ -22,7 +22,7 @@ use types::{
 
 use crate::{
     background::{self, Background, Priority},
-    condition::damage::Damage,
+    damage::Damage,
     ledger::Ledger,
     limits::{ARCHIVE_AFTER, COLLECT_LOOK_INTERVAL, COUNT_SLICE_BYTES},
     mail::{CollectorMail, RaftMail},

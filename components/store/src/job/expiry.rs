@@ -22,12 +22,10 @@ use types::{Epoch, Instant, RegionId, Request, WallTime};
 
 use crate::{
     background::{Background, Job, Priority},
-    condition::{
-        damage::Damage,
-        own::{OwnHealth, removal_time},
-    },
+    damage::Damage,
     disk::{reclaim::Reclaiming, version::ActiveVersion},
     error::{Error, Result},
+    health::state::own::{OwnHealth, removal_time},
     ledger::Ledger,
     limits::COUNT_SLICE_BYTES,
     mail::{ApplyMail, RaftMail, RemoverMail},

@@ -10,7 +10,7 @@ use types::{Digest, Instant};
 
 use crate::{
     background::{Background, Job, Priority},
-    condition::damage::Damage,
+    damage::Damage,
     limits::{COUNT_SLICE_BYTES, DIGESTS_WAITING_MAX},
     mail::Hashing,
     ports::PlacementClient,

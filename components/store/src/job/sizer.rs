@@ -13,9 +13,10 @@ use types::{Instant, LogPosition, Region, RegionId, SplitTrace};
 
 use crate::{
     background::{Background, Job, Priority},
-    condition::{damage::Damage, own::OwnHealth},
+    damage::Damage,
     disk::codec::{ApplyState, RegionRow},
     error::{Error, Result},
+    health::state::own::OwnHealth,
     limits::{COUNT_PARTS_MAX, COUNT_RETRY_AFTER, COUNT_SLICE_BYTES, COUNTS_ASKED_MAX},
     mail::{ApplyMail, Measured, SizeMail},
     request::{

@@ -11,9 +11,9 @@ use types::Instant;
 
 use crate::{
     background::Background,
-    condition::damage::Damage,
     config::Config,
     cut::Pins,
+    damage::Damage,
     disk::{
         reclaim::{DiskState, Reclaiming},
         space::{Space, margin},

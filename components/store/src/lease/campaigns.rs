@@ -10,7 +10,7 @@ use types::{Instant, RegionId};
 
 use super::{LeasePeer, Support};
 use crate::{
-    condition::other_stores::OtherStores,
+    health::state::other_stores::OtherStores,
     limits::{CLIENT_WAITS_FOR, POSTPONED_CAMPAIGN_INTERVAL},
     replica::Scope,
 };

@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 use actor::Now;
 use types::Instant;
 
-use crate::condition::own::wall_lead_ms;
+use crate::health::state::own::wall_lead_ms;
 
 /// The leads of a worker's recent rounds.
 #[derive(Default)]

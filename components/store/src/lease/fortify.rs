@@ -12,7 +12,7 @@ use super::{
     state::{Following, Leading, follower_on, set_fortification},
 };
 use crate::{
-    condition::{other::OtherHealth, other_stores::OtherStores},
+    health::state::{other::OtherHealth, other_stores::OtherStores},
     message::{Follower, RaftEnvelope, SleepDigest, Sleeper},
     replica::Scope,
     shared::Shared,

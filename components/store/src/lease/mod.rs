@@ -8,9 +8,9 @@
 //!
 //! | file | actor | job |
 //! | --- | --- | --- |
-//! | `given.rs` | liveness | the support that this store gives; `health/support.rs` carries it in store heartbeats |
+//! | `given.rs` | liveness | the support that this store gives; `health/worker/support.rs` carries it in store heartbeats |
 //! | `clock.rs` | liveness, raft worker | lets a read notice that the monotonic clock has stood still |
-//! | `view/lease.rs` | liveness writes, read workers read | the support that this store has, and the leases that follow |
+//! | `view.rs` | liveness writes, read workers read | the support that this store has, and the leases that follow |
 //! | `fortify.rs`, `state.rs` | raft worker | lets followers fortify their leaders in an epoch |
 //! | `release.rs` | raft worker | frees the followers of a leader that has stepped down or ended |
 //! | `comparison.rs` | raft worker | finds followers that no release has reached |
@@ -34,6 +34,7 @@ mod release;
 mod stall;
 mod state;
 mod throttle;
+pub(crate) mod view;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -42,7 +43,7 @@ use std::{
 
 use types::{Feature, Instant, RegionId, StoreId, Term};
 
-use self::{campaigns::Campaigns, idle::AwakePeers, release::Releases, throttle::Throttle};
+use self::{campaigns::Campaigns, idle::AwakePeers, release::Releases, throttle::Throttle, view::Supporters};
 pub(crate) use self::{
     clock::LeaseClock,
     comparison::{DigestChanges, list_sleepers},
@@ -52,13 +53,12 @@ pub(crate) use self::{
     state::{FortifyState, support_epoch, supporters},
 };
 use crate::{
-    condition::other_stores::OtherStores,
+    health::state::other_stores::OtherStores,
     limits::{FORTIFY_INTERVAL, FORTIFY_REGIONS_MAX},
     message::RaftEnvelope,
     ports::LeadChanges,
     replica::{Driven, Members, Scope},
     shared::Shared,
-    view::lease::Supporters,
 };
 
 /// A peer as the lease protocol sees it.

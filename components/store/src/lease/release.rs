@@ -10,7 +10,7 @@ use types::{Instant, RegionId, StoreId};
 
 use super::{FortifyState, LeasePeer, Support};
 use crate::{
-    condition::other_stores::OtherStores,
+    health::state::other_stores::OtherStores,
     limits::{LEADER_ASK_AFTER, RELEASE_REPEAT_INTERVAL, SLEEP_ITEMS_MAX},
     message::{Follower, Lane, ReleaseStep, StoreMessage, SupportMessage},
     outbox::Outbox,

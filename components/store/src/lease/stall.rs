@@ -14,7 +14,7 @@ use types::{Instant, PeerId, Reason, RegionId, StoreId};
 
 use super::{LeasePeer, Support};
 use crate::{
-    condition::other_stores::OtherStores,
+    health::state::other_stores::OtherStores,
     limits::{STALL_BEHIND_BACKLOG_MAX, STALL_TIMEOUTS},
     mail::{LivenessMail, SnapshotMail},
     message::RaftEnvelope,

@@ -11,10 +11,10 @@ use types::{Index, Instant, PeerId, StoreId, Term};
 
 use super::LeasePeer;
 use crate::{
-    condition::{other::OtherHealth, other_stores::OtherStores},
+    health::state::{other::OtherHealth, other_stores::OtherStores},
+    lease::view::Supporters,
     message::SupportEpoch,
     shared::Shared,
-    view::lease::Supporters,
 };
 
 /// The part of a peer in fortification, as its worker has last seen it.

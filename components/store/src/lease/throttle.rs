@@ -9,7 +9,7 @@ use types::{Feature, Incarnation, Instant, RegionId};
 
 use super::{LeasePeer, Support};
 use crate::{
-    condition::other::OtherHealth,
+    health::state::other::OtherHealth,
     limits::{
         CAMPAIGNS_WITHOUT_STUCK_LINKS, STUCK_RETRIES_MAX, THROTTLE_GROWTH_PART, THROTTLE_INTERVAL,
         THROTTLE_LAPSE_FACTOR, THROTTLE_MESSAGES_MAX, THROTTLE_MESSAGES_MIN, UNSUPPORTED_MESSAGES_MAX,

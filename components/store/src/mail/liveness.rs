@@ -3,8 +3,8 @@
 use types::StoreId;
 
 use crate::{
-    condition::fitness::LeaderPreference,
     disk::space::Space,
+    health::state::fitness::LeaderPreference,
     message::{Probe, SleepDigest, StoreHeartbeat, SupportEpoch, SupportRequest},
 };
 

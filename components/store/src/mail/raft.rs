@@ -6,11 +6,11 @@ use types::{LogPosition, Region, RegionId, StoreId};
 
 use super::operation::OperationMail;
 use crate::{
-    condition::{
+    disk::space::Space,
+    health::state::{
         fitness::{LeaderPreference, Unfitness},
         other::OtherHealth,
     },
-    disk::space::Space,
     message::{Follower, RaftEnvelope, ReleaseStep, SleepMessage},
     request::{Admitted, PendingRead, admin::Compaction},
 };

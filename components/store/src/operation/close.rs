@@ -17,7 +17,7 @@ use types::{Instant, Region, RegionId};
 use super::{Context, Host, Peers, rows::delete_rows};
 use crate::{
     apply::ApplyWorker,
-    condition::damage::Cause,
+    damage::Cause,
     error::Error,
     mail::{ApplyMail, Closing, Isolation, OperationMail},
     past,

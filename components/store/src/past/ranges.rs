@@ -8,7 +8,7 @@ use kv::keys;
 use types::{ClusterVersion, Feature, KeyRange, RegionId, SplitTrace};
 
 use crate::{
-    condition::damage::{Cause, is_damage},
+    damage::{Cause, is_damage},
     disk::codec::{self, RegionRow},
     handle::Store,
 };

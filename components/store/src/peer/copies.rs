@@ -6,7 +6,7 @@ use types::{Copies, CopyFacts, Index, Instant, Objection, PeerId, PeerIdentity, 
 
 use super::{Peer, shows_log};
 use crate::{
-    condition::other_stores::AvoidedStores,
+    health::state::other_stores::AvoidedStores,
     limits::{CAUGHT_UP_ENTRIES, SILENT_AFTER},
     replica::{Members, Replica},
 };

@@ -9,7 +9,7 @@ use raft::Ready;
 use types::PeerId;
 
 use super::Peer;
-use crate::{condition::damage::Cause, shared::Shared};
+use crate::{damage::Cause, shared::Shared};
 
 impl Peer {
     pub(crate) fn has_diverged_from(&self, id: PeerId) -> bool {

@@ -31,8 +31,8 @@ pub(crate) use self::{compaction::LogRoom, proposals::ProposedCounts};
 use self::{log_age::LogAge, proposals::Proposals, reads::WaitingReads, report::Reported};
 use crate::{
     compat::{self, AwakeTimes, Sleep},
-    condition::other_stores::AvoidedStores,
     error::{Error, Result},
+    health::state::other_stores::AvoidedStores,
     lease::{FortifyState, IdleState},
     limits::{CONTACTS_MAX, STRANGER_WAIT},
     mail::AppliedNotice,

@@ -13,9 +13,10 @@ use types::{Entry, Feature, Index, Instant, KeyRange, LogPosition, PeerId, Regio
 
 use super::Peer;
 use crate::{
-    condition::other_stores::OtherStores,
+    health::state::other_stores::OtherStores,
     isolate::Isolator,
     lease,
+    lease::view::LeaseView,
     ledger::Account,
     limits::{READIES_PER_ROUND_MAX, REREAD_BYTES_MAX, UNREQUESTED_RANGE_BYTES_MAX},
     mail::{ApplyMail, CommittedEntries},
@@ -24,7 +25,6 @@ use crate::{
     outbox::Outbox,
     replica::{Replica, RoundOutput},
     shared::Shared,
-    view::lease::LeaseView,
 };
 
 /// The log of one region on disk, for entries that its group no longer holds in memory.

@@ -7,8 +7,8 @@ use types::{Command, RegionId, SizeEffect, StoreId};
 
 use super::Peer;
 use crate::{
-    condition::fitness::{Reason, Unfitness},
     disk::space::Space,
+    health::state::fitness::{Reason, Unfitness},
     replica::Replica,
 };
 

@@ -11,7 +11,7 @@ use raft::{Message, MessageBody};
 use types::Instant;
 
 use super::Peer;
-use crate::{condition::other_stores::OtherStores, message::RaftEnvelope, operation::Context};
+use crate::{health::state::other_stores::OtherStores, message::RaftEnvelope, operation::Context};
 
 impl Peer {
     /// Drops a stranger's message. A sleeping peer wakes for a higher term, to find out whether its leader still leads.

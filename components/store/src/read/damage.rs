@@ -3,7 +3,7 @@
 use types::{PeerRole, Region};
 
 use crate::{
-    condition::damage::Damage,
+    damage::Damage,
     error::{Error, from_kv},
 };
 

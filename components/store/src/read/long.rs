@@ -16,7 +16,7 @@ use types::{Answer, Instant};
 use super::{Parts, deletions::report_deletions};
 use crate::{
     admission::waiting::drop_request,
-    condition::damage::Damage,
+    damage::Damage,
     error::{Error, Result},
     limits::{LONG_READ_TIME_MAX, READ_SLICE_BYTES},
     load::Tally,

@@ -48,12 +48,11 @@ use crate::{
         waiting::{drop_request, is_awaited},
     },
     background::Background,
-    condition::{
-        damage::Damage,
-        own::{OwnHealth, wall_lead_ms},
-    },
+    damage::Damage,
     disk::version::ActiveVersion,
     error::{Error, Result},
+    health::state::own::{OwnHealth, wall_lead_ms},
+    lease::view::LeaseView,
     ledger::{Account, Ledger},
     limits::{
         LEASE_WALL_GAIN_MAX_MS, LONG_READ_TIME_MAX, READ_SLICE_BYTES, READS_PER_ROUND_MAX, SHORT_READ_BYTES,
@@ -68,7 +67,7 @@ use crate::{
     router::Router,
     shared::{Shared, parts},
     txn::Txns,
-    view::{RegionView, ViewState, Views, lease::LeaseView},
+    view::{RegionView, ViewState, Views},
 };
 
 parts! {

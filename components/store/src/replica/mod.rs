@@ -23,7 +23,7 @@ pub(crate) use self::{
     scope::{Driven, PeerMap, Scope},
     start::{PeerStart, behaviour, options},
 };
-use crate::{condition::other_stores::OtherStores, error::Error, view::RegionView};
+use crate::{error::Error, health::state::other_stores::OtherStores, view::RegionView};
 
 /// The facts about one peer.
 pub(crate) trait Replica {

@@ -6,7 +6,7 @@ use raft::RaftGroup;
 use types::RegionId;
 
 use super::{Replica, RoundOutput};
-use crate::{condition::other_stores::OtherStores, shared::Shared};
+use crate::{health::state::other_stores::OtherStores, shared::Shared};
 
 /// A peer whose Raft group the caller may drive. Operations do not get this.
 pub(crate) trait Driven: Replica {

@@ -25,10 +25,12 @@ use self::{disputes::Disputes, hold::HeldRegions};
 use crate::{
     admission::waiting::{drop_request, is_awaited},
     compat::{self, AwakeTimes, Sleepers},
-    condition::{other_stores::OtherStores, own::StoreTime},
     disk::space::Space,
     error::Error,
-    health::hand_over::HandOver,
+    health::{
+        hand_over::HandOver,
+        state::{other_stores::OtherStores, own::StoreTime},
+    },
     lease::{self, LeaseClock, Support},
     limits::TERM_WARNING_INTERVAL,
     mail::{AppliedNotice, LivenessMail, LogTask, RaftMail},

@@ -7,7 +7,7 @@ use types::{Instant, PeerId, RegionId};
 use super::{RaftWorker, ReportedLeader, disputes::Disputes};
 use crate::{
     compat::SleepPeer,
-    condition::other_stores::AvoidedStores,
+    health::state::other_stores::AvoidedStores,
     lease::Support,
     operation::{Host, Peers},
     peer::Peer,

@@ -7,7 +7,7 @@ use types::{Instant, StoreId};
 use super::{RaftWorker, scope};
 use crate::{
     compat,
-    condition::{fitness::Reason, other::OtherHealth, other_stores::AvoidedStores},
+    health::state::{fitness::Reason, other::OtherHealth, other_stores::AvoidedStores},
     lease,
     replica::{Driven, Replica},
 };

@@ -1,7 +1,6 @@
 //! The view of a region: a small record that its raft worker and its apply worker write, and that read workers,
 //! services and placement read. It carries the lease (decision 0023).
 
-pub(crate) mod lease;
 mod time;
 
 use std::sync::Arc;
@@ -10,11 +9,12 @@ use dashmap::DashMap;
 use parking_lot::Mutex;
 use types::{Index, Instant, LogPosition, PeerIdentity, Region, RegionId, RegionSize, StoreId, Term};
 
-use self::{
-    lease::{LeaseView, ReceivedSupport, Supporters},
-    time::TimeView,
+use self::time::TimeView;
+use crate::{
+    admission::policy::Overload,
+    lease::view::{LeaseView, ReceivedSupport, Supporters},
+    merge_part::MergePart,
 };
-use crate::{admission::policy::Overload, merge_part::MergePart};
 
 /// Every region's view, by id.
 #[derive(Default)]

@@ -43,7 +43,7 @@ fn spoil(cluster: &Cluster, key: &[u8]) {
 /// Returns the regions of the errors that `action` logs.
 fn reported(action: impl FnOnce()) -> Vec<RegionId> {
     let region_of = |line: &String| {
-        assert!(line.contains("store::condition::damage"), "one module reports all damage: {line}");
+        assert!(line.contains("store::damage"), "one module reports all damage: {line}");
         let id = line.split(' ').find_map(|word| word.strip_prefix("region=")?.parse().ok());
         RegionId(id.expect("the line has a region"))
     };

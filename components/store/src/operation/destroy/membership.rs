@@ -25,8 +25,8 @@ use types::{Epoch, Index, Instant, PeerId, Region, RegionId, StoreId};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::{
-    condition::fence::Fence,
     error::{Error, Result},
+    health::state::fence::Fence,
     limits::{CONTACTS_MAX, MEMBERSHIP_ASK_INTERVAL, OTHER_STORES_ASKED_MAX},
     message::{Lane, MembershipMessage, StoreMessage},
     operation::{

@@ -16,7 +16,7 @@ use kv::rows::{RegionRows, Walk};
 use types::Instant;
 
 use crate::{
-    condition::damage::{Cause, Damage, is_kv_damage},
+    damage::{Cause, Damage, is_kv_damage},
     disk::codec::ApplyState,
     limits::{TRASH_DELETIONS_MAX, TRASH_KEPT, TRASH_ROOM_PART, TRASH_SLICE_BYTES},
     mail::{DestroyStage, OperationMail, RemovedPeer},

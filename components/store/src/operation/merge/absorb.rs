@@ -12,7 +12,7 @@ use types::{LogPosition, PastEnd, Region, RegionId, SplitTrace};
 
 use crate::{
     apply::ApplyWorker,
-    condition::damage::Cause,
+    damage::Cause,
     disk::codec::{self, ApplyState, RegionRow},
     mail::{AbsorbDraft, ApplyMail, Closing, Effect, OperationMail, ReachedCommand, UpkeepMail},
     operation::{

@@ -41,8 +41,9 @@ use self::{queue::Queue, receive::Receiving, send::Sending};
 use super::{Context, Host, Peers};
 use crate::{
     background::Background,
-    condition::{damage::Damage, own::OwnHealth},
+    damage::Damage,
     directory::RegionDirectory,
+    health::state::own::OwnHealth,
     ledger::Ledger,
     mail::{SnapshotMail, SnapshotStage},
     message::{Lane, SnapshotMessage, StoreMessage},

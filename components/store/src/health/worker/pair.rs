@@ -11,7 +11,7 @@ use types::{Incarnation, Instant, WallTime};
 
 use super::{clock::HeardClock, link::Link, pause::Failures};
 use crate::{
-    condition::{
+    health::state::{
         fitness::{Reason, Unfitness},
         other::OtherHealth,
         own,

@@ -4,7 +4,7 @@
 use types::Instant;
 
 use crate::{
-    condition::waits::Waits,
+    health::state::waits::Waits,
     limits::{SLOW_AFTER_WINDOWS, SLOW_FACTOR, SYNC_WINDOW, WELL_AFTER_WINDOWS},
 };
 

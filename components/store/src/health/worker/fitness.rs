@@ -9,8 +9,8 @@ use types::{Feature, Instant, Reason, Unfitness};
 
 use super::{Liveness, pause::Failures, speed::Speed, threads::Threads};
 use crate::{
-    condition::{fitness::LeaderPreference, waits::Waits},
     disk::space::Space,
+    health::state::{fitness::LeaderPreference, waits::Waits},
     limits::{LEADS_AGAIN_AFTER, SLOW_ROUND_TRIP_MICROS_MIN, SLOW_SYNC_MICROS_MIN},
     mail::RaftMail,
     shared::Shared,

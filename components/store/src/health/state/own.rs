@@ -15,9 +15,9 @@ use super::{fitness::Unfitness, waits::Waits};
 use crate::{
     disk::version::ActiveVersion,
     error::{Error, Result},
+    lease::view::ReceivedSupport,
     limits::{PLACEMENT_CONTACT_STEP_MAX, TIMESTAMP_FAILURE_KEPT, TIMESTAMPS_LACK_AFTER},
     message::Lane,
-    view::lease::ReceivedSupport,
 };
 
 /// The health of a store. Its liveness worker changes all but the timestamp, the acknowledgements and the findings of the raft workers.
@@ -145,7 +145,7 @@ impl OwnHealth {
     }
 
     /// Returns the store's time. It moves with the monotonic clock, so a wall clock that jumps does not change it
-    /// before other stores have been asked (`health/clock.rs`).
+    /// before other stores have been asked (`health/worker/clock.rs`).
     pub(crate) fn time(&self, monotonic: Instant) -> StoreTime {
         // The doubt comes first: a thread that sees its end also sees the corrected lead.
         let is_doubted = self.is_time_doubted.load(Ordering::Acquire);

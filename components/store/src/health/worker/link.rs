@@ -7,7 +7,7 @@ use types::{Incarnation, Instant, StoreId};
 
 use super::progress::Progress;
 use crate::{
-    condition::{
+    health::state::{
         other::LinkHealth,
         own::{LaneDelay, SnapshotLanes},
     },

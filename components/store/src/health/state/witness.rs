@@ -16,8 +16,8 @@ use parking_lot::Mutex;
 use raft::MessageBody;
 use types::{Incarnation, Instant, StoreId};
 
-use super::damage::Damage;
 use crate::{
+    damage::Damage,
     error::OpenError,
     limits::{MARKS_SAVE_INTERVAL, RUNS_KEPT, WITNESS_WAIT, WITNESS_WAIT_TO_VOTE},
     message::{StoreMessage, SyncMark},

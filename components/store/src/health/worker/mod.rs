@@ -1,0 +1,362 @@
+//! The liveness worker: it exchanges store heartbeats, and judges the other stores and this one for all regions.
+
+mod clock;
+mod fitness;
+mod link;
+mod pair;
+mod pause;
+mod progress;
+mod pulse;
+mod speed;
+mod support;
+mod threads;
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use actor::{Now, Worker};
+use engine::{LogBatch, StoreIdent};
+use telemetry::names;
+use types::{Feature, Instant, StoreId};
+
+use self::{clock::WallClock, fitness::Fitness, pair::OtherStore, pulse::Pulse};
+use crate::{
+    config::Config,
+    damage::Damage,
+    disk::version::ActiveVersion,
+    health::state::{
+        own::{self, OwnHealth, StoreCondition},
+        witness::Witnesses,
+    },
+    lease::LeaseClock,
+    limits::{DIGEST_INTERVAL, STORE_HEARTBEAT_INTERVAL_MAX, WEDGED_AFTER},
+    mail::{LivenessMail, LogTask, RaftMail, Unreachable},
+    message::{Lane, LinkReport, SleepDigest, SleepMessage, StoreHeartbeat, StoreMessage, SupportEpoch},
+    outbox::Outbox,
+    ports::Transport,
+    router::Router,
+    shared::{Shared, parts},
+};
+
+parts! {
+    config: Config,
+    damage: Damage,
+    health: OwnHealth,
+    router: Router,
+    version: ActiveVersion,
+    witnesses: Witnesses,
+}
+
+/// The actor that sends heartbeats, and judges the other stores and this one.
+pub(crate) struct Liveness {
+    parts: Parts,
+    ident: StoreIdent,
+    /// A random number of this run.
+    run: u64,
+    own_support: SupportEpoch,
+    transport: Arc<dyn Transport>,
+    stores: BTreeMap<StoreId, OtherStore>,
+    next_heartbeat: Instant,
+    /// Of each raft worker.
+    pulses: Vec<Pulse>,
+    clock: WallClock,
+    lease_clock: LeaseClock,
+    /// The number of epochs in which this run has supported another store.
+    epoch_count: u64,
+    fitness: Fitness,
+}
+
+impl Liveness {
+    pub(crate) fn new(shared: &Shared, transport: Arc<dyn Transport>) -> Liveness {
+        let now = shared.clock.now();
+        Liveness {
+            stores: BTreeMap::new(),
+            next_heartbeat: Instant::ZERO,
+            pulses: vec![Pulse::new(now.monotonic); shared.config.raft_worker_count],
+            clock: WallClock::new(now.monotonic, own::wall_lead_ms(now)),
+            lease_clock: LeaseClock::default(),
+            epoch_count: 0,
+            fitness: Fitness::new(shared),
+            parts: Parts::of(shared),
+            ident: shared.ident,
+            run: shared.run(),
+            own_support: shared.own_support(),
+            transport,
+        }
+    }
+
+    fn on_mail(&mut self, now: Instant, mail: LivenessMail) {
+        match mail {
+            LivenessMail::Heartbeat { from, heartbeat } => self.on_heartbeat(now, from, heartbeat),
+            LivenessMail::Unreachable { store, how: Unreachable::Refused } => {
+                self.parts.witnesses.excuse(|id| id == store);
+                self.suspect(now, store);
+            }
+            // The transport reconnects first. Only a refusal shows that no process is there.
+            LivenessMail::Unreachable { how: Unreachable::Broken, .. } => {}
+            LivenessMail::Support { from, request, epoch } => self.on_support(now, from, request, epoch),
+            LivenessMail::Stores(stores) => self.on_stores(now, &stores),
+            LivenessMail::Probe { from, probe } => {
+                self.stores.entry(from).and_modify(|store| store.link.on_probe(probe));
+            }
+            LivenessMail::Pulse { at, number, is_at_rest } => self.pulses[at].on_answer(number, is_at_rest),
+            LivenessMail::Space(space) => self.fitness.space = space,
+            LivenessMail::SteppedDown => self.fitness.failures.begin_pause(now),
+            LivenessMail::Stopping => self.fitness.is_stopping = true,
+            LivenessMail::Resigned(is_resigned) => self.fitness.is_resigned = is_resigned,
+            LivenessMail::HandsOverWhenSlow(does) => self.fitness.hands_over_when_slow = does,
+            LivenessMail::Preference(preference) => self.fitness.preference = preference,
+            LivenessMail::Slept(changes) => {
+                for (id, change) in changes {
+                    if let Some(store) = self.stores.get_mut(&id) {
+                        store.leading.join(change.leading);
+                        store.following.join(change.following);
+                    }
+                }
+            }
+            LivenessMail::Digest { from, digest } => self.on_digest(from, digest),
+            LivenessMail::Compare { from } => {
+                self.parts.router.broadcast_raft(|| RaftMail::ListSleepers(from));
+            }
+        }
+    }
+
+    fn on_stores(&mut self, now: Instant, stores: &[StoreId]) {
+        self.parts.witnesses.excuse(|id| !stores.contains(&id));
+        let gone: Vec<_> = self.stores.keys().filter(|id| !stores.contains(id)).copied().collect();
+        for id in gone {
+            // No peer may sleep by an agreement with a store whose heartbeats are ignored.
+            if let Some(store) = self.stores.get_mut(&id) {
+                store.suspect(now);
+                store.is_member = false;
+            }
+            self.tell(now, id);
+        }
+        for id in stores.iter().filter(|id| **id != self.ident.store_id) {
+            self.stores.entry(*id).or_insert_with(|| OtherStore::new(now, now + DIGEST_INTERVAL)).is_member =
+                true;
+        }
+    }
+
+    fn on_heartbeat(&mut self, now: Instant, from: StoreId, heartbeat: StoreHeartbeat) {
+        let Some(store) = self.stores.get_mut(&from).filter(|store| store.is_member) else { return };
+        metrics::counter!(names::STORE_HEARTBEATS_RECEIVED).increment(1);
+        let (was_suspected, is_news) = (store.is_suspected(), store.is_news(&heartbeat));
+        if store.on_heartbeat(now, self.ident.incarnation, heartbeat) {
+            // Both clocks of this machine may have stood still, as in a hypervisor's pause: leases may have ended
+            // meanwhile.
+            tracing::debug!(
+                store = from.0,
+                "the wall clock of another store has jumped ahead of this one's clocks"
+            );
+            self.parts.health.distrust_leases(now);
+        }
+        if was_suspected && store.is_live() {
+            tracing::info!(name: telemetry::EVENT, store = from.0, "store {from} is back");
+        }
+        if is_news {
+            self.give_support(now, from, heartbeat.support_request);
+        }
+        self.tell(now, from);
+    }
+
+    fn suspect(&mut self, now: Instant, id: StoreId) {
+        let Some(store) = self.stores.get_mut(&id) else { return };
+        if !store.is_suspected() {
+            tracing::info!(name: telemetry::EVENT, store = id.0, "store {id} is suspected to be down");
+        }
+        store.suspect(now);
+        self.tell(now, id);
+    }
+
+    /// Reports the health of a store to the raft workers, if it has changed.
+    fn tell(&mut self, now: Instant, id: StoreId) {
+        let health = self.stores.get_mut(&id).and_then(|store| store.judge(now));
+        if let Some(health) = health {
+            self.parts.router.broadcast_raft(|| RaftMail::OtherHealth(id, health));
+        }
+    }
+
+    /// Compares another store's digest of sleeping regions with the regions that sleep here. If they differ, a follower
+    /// may rely on a leader that does not exist.
+    fn on_digest(&mut self, from: StoreId, digest: SleepDigest) {
+        let Some(store) = self.stores.get(&from) else { return };
+        if store.following == digest {
+            return;
+        }
+        tracing::debug!(store = from.0, theirs = ?digest, ours = ?store.following, "comparing idle regions");
+        metrics::counter!(names::SLEEP_COMPARISONS).increment(1);
+        let mut outbox = Outbox::default();
+        outbox.push(from, Lane::Liveness, StoreMessage::Sleep(SleepMessage::Compare));
+        outbox.send(&*self.transport);
+    }
+
+    fn send_heartbeats(&mut self, now: Now) {
+        let (wall, now) = (now.wall, now.monotonic);
+        let own = self.ident.incarnation;
+        let mut outbox = Outbox::default();
+        let (is_wedged, is_at_rest) = (self.is_wedged(now), self.is_at_rest());
+        let has_probes = self.parts.version.get().has(Feature::Probes);
+        let refuses_entries = self.fitness.space.is_refusal_reported(self.parts.version.get());
+        let (witnesses, support_request) =
+            (self.parts.witnesses.if_active(self.parts.version.get()), self.request_support(now));
+        if let Some(local_rows) = witnesses.map(|it| it.take_unsaved(now)).filter(|rows| !rows.is_empty()) {
+            let batch = LogBatch { local_rows, ..LogBatch::default() };
+            self.parts.router.log_writer.send(LogTask { batch, ..LogTask::default() });
+        }
+        for (id, store) in self.stores.iter_mut().filter(|(_, store)| !is_wedged && store.is_member) {
+            let heartbeat = store.next_heartbeat(own, wall, self.fitness.unfitness);
+            let link = LinkReport {
+                round_trip_micros: self.fitness.links.mean_micros,
+                outage_count: store.outages.count(now),
+                refuses_entries,
+                ..store.link.report(now, heartbeat.heard_incarnation)
+            };
+            outbox.push(
+                *id,
+                Lane::Liveness,
+                StoreMessage::Heartbeat(StoreHeartbeat {
+                    sync_micros: self.fitness.disk.mean_micros,
+                    sync_mark: witnesses.and_then(|it| it.own_mark(*id)),
+                    heard_mark: witnesses.and_then(|it| it.mark_of(*id)),
+                    // The followers there must be free of leaders that cannot hear them.
+                    support_request: support_request.filter(|_| !store.is_silent(now)),
+                    link: if has_probes { link } else { LinkReport::default() },
+                    ..heartbeat
+                }),
+            );
+            if has_probes && store.is_connected(now) {
+                for probe in store.link.probe(now, own, is_at_rest).into_iter().flatten() {
+                    outbox.push(*id, probe.lane, StoreMessage::Probe(probe));
+                }
+            }
+            metrics::counter!(names::STORE_HEARTBEATS_SENT).increment(1);
+            if store.next_digest <= now {
+                store.next_digest = now + DIGEST_INTERVAL;
+                let digest = SleepMessage::Digest(store.leading);
+                outbox.push(*id, Lane::Liveness, StoreMessage::Sleep(digest));
+            }
+        }
+        outbox.send(&*self.transport);
+        for (pulse, mailbox) in self.pulses.iter_mut().zip(&self.parts.router.raft) {
+            pulse.request(now).into_iter().for_each(|number| mailbox.send(RaftMail::Pulse(number)));
+        }
+    }
+
+    /// Shows the judgements to operators, and to the snapshot worker.
+    fn publish(&self, now: Instant) {
+        let lanes = self.stores.iter().map(|(id, store)| (*id, store.link.snapshot_lanes()));
+        *self.parts.health.snapshot_lanes.lock() = lanes.collect();
+        let suspected: Vec<_> =
+            self.stores.iter().filter(|(_, store)| store.is_suspected()).map(|(id, _)| *id).collect();
+        metrics::gauge!(names::STORE_SUSPECTED).set(suspected.len() as f64);
+        let others = self.stores.iter().map(|(id, store)| (*id, store.unfitness));
+        let is_member = |id: StoreId| self.stores.get(&id).is_some_and(|store| store.is_member);
+        let unreachable =
+            self.stores.iter().filter(|(_, it)| it.is_member && (it.is_silent(now) || it.link.is_stuck()));
+        *self.parts.health.condition.lock() = StoreCondition {
+            unfitness: self.fitness.unfitness,
+            clock_offset_ms: self.clock.offset_ms(),
+            suspected,
+            unreachable: unreachable.map(|(id, _)| *id).collect(),
+            missing_witnesses: self.parts.witnesses.report_missing(now, is_member),
+            unfit_stores: others.filter(|(_, unfitness)| !unfitness.is_fit()).collect(),
+            is_time_doubted: self.clock.is_doubted(now),
+            delays: self.stores.iter().flat_map(|(id, store)| store.link.delays(now, *id)).collect(),
+        };
+    }
+
+    /// Returns whether all regions sleep.
+    fn is_at_rest(&self) -> bool {
+        self.pulses.iter().all(|pulse| pulse.is_at_rest)
+    }
+
+    /// Returns whether a raft worker hangs. Then this store must not seem alive: followers that sleep under its heartbeats
+    /// would rely on a leader that does not answer.
+    fn is_wedged(&self, now: Instant) -> bool {
+        self.pulses.iter().any(|pulse| pulse.is_silent(now, WEDGED_AFTER))
+    }
+
+    /// Compares the wall clocks of all live stores.
+    #[expect(clippy::cast_precision_loss, reason = "a gauge of seconds may be rounded")]
+    fn judge_clock(&mut self, now: Now) {
+        let live = self.stores.values().filter(|store| store.is_live());
+        let others_ms: Vec<i64> = live.filter_map(|store| store.clock.lead_ms()).collect();
+        self.clock.judge(now.monotonic, own::wall_lead_ms(now), &others_ms);
+        self.parts.health.set_time(
+            self.clock.lead_ms(),
+            self.clock.settled_lead_ms(),
+            self.clock.is_doubted(now.monotonic),
+        );
+        metrics::gauge!(names::STORE_CLOCK_OFFSET_SECONDS).set(self.clock.offset_ms() as f64 / 1_000.0);
+    }
+
+    /// Returns the time between two heartbeats.
+    fn interval(&self) -> Duration {
+        if self.is_at_rest() && self.stores.values().all(OtherStore::is_live) {
+            STORE_HEARTBEAT_INTERVAL_MAX
+        } else {
+            self.parts.config.heartbeat_interval.min(STORE_HEARTBEAT_INTERVAL_MAX)
+        }
+    }
+
+    /// Extends the time limits of others by the time for which this store itself was stalled: the delay is no evidence
+    /// against them.
+    fn forgive(&mut self, lateness: Duration) {
+        self.stores.values_mut().for_each(|store| store.forgive(lateness));
+        self.pulses.iter_mut().for_each(|pulse| pulse.forgive(lateness));
+        self.fitness.threads.forgive(lateness);
+    }
+
+    /// Does the work that is due with each heartbeat.
+    fn tick(&mut self, clocks: Now) {
+        let now = clocks.monotonic;
+        // 1. If this store was stalled, that does not count as silence of the others.
+        let interval = self.interval();
+        if self.next_heartbeat != Instant::ZERO && now.since(self.next_heartbeat) > interval {
+            self.forgive(now.since(self.next_heartbeat));
+        }
+        // 2. Send the heartbeats.
+        self.next_heartbeat = now + interval;
+        self.send_heartbeats(clocks);
+        self.publish(now);
+        // 3. Judge silence.
+        let ids: Vec<_> = self.stores.keys().copied().collect();
+        for id in ids {
+            if self.stores.get(&id).is_some_and(|store| store.is_silent(now) && !store.is_suspected()) {
+                self.suspect(now, id);
+            }
+            self.tell(now, id);
+        }
+        self.judge_clock(clocks);
+        // 4. Judge progress.
+        self.judge_progress(now);
+    }
+}
+
+impl Worker for Liveness {
+    type Mail = LivenessMail;
+
+    fn round(&mut self, now: Now, mail: &mut Vec<LivenessMail>) {
+        self.lease_clock.note_wall_lead(now);
+        // Mail first: heartbeats that came while this store was stalled count.
+        for mail in mail.drain(..) {
+            self.on_mail(now.monotonic, mail);
+        }
+        if now.monotonic >= self.next_heartbeat {
+            self.tick(now);
+        } else if self.clock.is_doubted(now.monotonic) {
+            // Clients wait for this judgement, so it does not wait for the next tick.
+            self.judge_clock(now);
+        }
+        self.withdraw_support(now.monotonic);
+        self.judge_self(now.monotonic);
+    }
+
+    fn deadline(&self) -> Option<Instant> {
+        self.stores
+            .values()
+            .filter_map(|store| store.given_support.deadline())
+            .chain([self.next_heartbeat])
+            .min()
+    }
+}
