@@ -8,7 +8,8 @@
 //!
 //! | file | actor | job |
 //! | --- | --- | --- |
-//! | `given.rs` | liveness | the support that this store gives; `health/worker/support.rs` carries it in store heartbeats |
+//! | `given.rs` | liveness | the support that this store gives |
+//! | `exchange.rs` | liveness | asks for support in store heartbeats, and answers |
 //! | `clock.rs` | liveness, raft worker | lets a read notice that the monotonic clock has stood still |
 //! | `view.rs` | liveness writes, read workers read | the support that this store has, and the leases that follow |
 //! | `fortify.rs`, `state.rs` | raft worker | lets followers fortify their leaders in an epoch |
@@ -27,6 +28,7 @@
 mod campaigns;
 mod clock;
 mod comparison;
+mod exchange;
 mod fortify;
 mod given;
 mod idle;
@@ -47,6 +49,7 @@ use self::{campaigns::Campaigns, idle::AwakePeers, release::Releases, throttle::
 pub(crate) use self::{
     clock::LeaseClock,
     comparison::{DigestChanges, list_sleepers},
+    exchange::SupportExchange,
     given::GivenSupport,
     idle::IdleState,
     stall::{note_acknowledgements, note_receiving},

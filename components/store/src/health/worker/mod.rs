@@ -8,7 +8,6 @@ mod pause;
 mod progress;
 mod pulse;
 mod speed;
-mod support;
 mod threads;
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
@@ -27,10 +26,10 @@ use crate::{
         own::{self, OwnHealth, StoreCondition},
         witness::Witnesses,
     },
-    lease::LeaseClock,
+    lease::SupportExchange,
     limits::{DIGEST_INTERVAL, STORE_HEARTBEAT_INTERVAL_MAX, WEDGED_AFTER},
     mail::{LivenessMail, LogTask, RaftMail, Unreachable},
-    message::{Lane, LinkReport, SleepDigest, SleepMessage, StoreHeartbeat, StoreMessage, SupportEpoch},
+    message::{Lane, LinkReport, SleepDigest, SleepMessage, StoreHeartbeat, StoreMessage},
     outbox::Outbox,
     ports::Transport,
     router::Router,
@@ -50,18 +49,13 @@ parts! {
 pub(crate) struct Liveness {
     parts: Parts,
     ident: StoreIdent,
-    /// A random number of this run.
-    run: u64,
-    own_support: SupportEpoch,
+    support: SupportExchange,
     transport: Arc<dyn Transport>,
     stores: BTreeMap<StoreId, OtherStore>,
     next_heartbeat: Instant,
     /// Of each raft worker.
     pulses: Vec<Pulse>,
     clock: WallClock,
-    lease_clock: LeaseClock,
-    /// The number of epochs in which this run has supported another store.
-    epoch_count: u64,
     fitness: Fitness,
 }
 
@@ -73,13 +67,10 @@ impl Liveness {
             next_heartbeat: Instant::ZERO,
             pulses: vec![Pulse::new(now.monotonic); shared.config.raft_worker_count],
             clock: WallClock::new(now.monotonic, own::wall_lead_ms(now)),
-            lease_clock: LeaseClock::default(),
-            epoch_count: 0,
             fitness: Fitness::new(shared),
             parts: Parts::of(shared),
             ident: shared.ident,
-            run: shared.run(),
-            own_support: shared.own_support(),
+            support: SupportExchange::new(shared),
             transport,
         }
     }
@@ -93,7 +84,14 @@ impl Liveness {
             }
             // The transport reconnects first. Only a refusal shows that no process is there.
             LivenessMail::Unreachable { how: Unreachable::Broken, .. } => {}
-            LivenessMail::Support { from, request, epoch } => self.on_support(now, from, request, epoch),
+            LivenessMail::Support { from, request, epoch } => {
+                if let Some(store) = self.stores.get_mut(&from)
+                    && self.support.on_answer(now, from, request, epoch, &mut store.received_support)
+                {
+                    store.link.on_round_trip(now, now.since(request.sent_at));
+                    self.tell(now, from);
+                }
+            }
             LivenessMail::Stores(stores) => self.on_stores(now, &stores),
             LivenessMail::Probe { from, probe } => {
                 self.stores.entry(from).and_modify(|store| store.link.on_probe(probe));
@@ -153,10 +151,27 @@ impl Liveness {
         if was_suspected && store.is_live() {
             tracing::info!(name: telemetry::EVENT, store = from.0, "store {from} is back");
         }
-        if is_news {
-            self.give_support(now, from, heartbeat.support_request);
+        if is_news
+            && let Some(answer) =
+                self.support.answer(now, heartbeat.support_request, store.is_live(), &mut store.given_support)
+        {
+            // The raft workers know the epoch before a leader can name it.
+            self.tell(now, from);
+            // With the next own heartbeat, the answer would leave a gap between two leases.
+            self.transport.send(from, Lane::Liveness, vec![StoreMessage::Support(answer)]);
         }
         self.tell(now, from);
+    }
+
+    /// Withdraws the support that is not wanted any more, and whose promise has ended. A suspicion often comes before that.
+    fn withdraw_support(&mut self, now: Instant) {
+        let due = self
+            .stores
+            .iter()
+            .filter(|(_, store)| store.given_support.deadline().is_some_and(|at| at <= now));
+        let due: Vec<_> = due.map(|(id, _)| *id).collect();
+        due.into_iter().for_each(|id| self.tell(now, id));
+        self.stores.retain(|_, store| store.is_member || store.given_support.epoch().is_some());
     }
 
     fn suspect(&mut self, now: Instant, id: StoreId) {
@@ -198,7 +213,7 @@ impl Liveness {
         let has_probes = self.parts.version.get().has(Feature::Probes);
         let refuses_entries = self.fitness.space.is_refusal_reported(self.parts.version.get());
         let (witnesses, support_request) =
-            (self.parts.witnesses.if_active(self.parts.version.get()), self.request_support(now));
+            (self.parts.witnesses.if_active(self.parts.version.get()), self.support.request(now));
         if let Some(local_rows) = witnesses.map(|it| it.take_unsaved(now)).filter(|rows| !rows.is_empty()) {
             let batch = LogBatch { local_rows, ..LogBatch::default() };
             self.parts.router.log_writer.send(LogTask { batch, ..LogTask::default() });
@@ -337,7 +352,7 @@ impl Worker for Liveness {
     type Mail = LivenessMail;
 
     fn round(&mut self, now: Now, mail: &mut Vec<LivenessMail>) {
-        self.lease_clock.note_wall_lead(now);
+        self.support.clock.note_wall_lead(now);
         // Mail first: heartbeats that came while this store was stalled count.
         for mail in mail.drain(..) {
             self.on_mail(now.monotonic, mail);
