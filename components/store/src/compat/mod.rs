@@ -5,9 +5,8 @@
 //! of their stores. A leader sleeps only if a quorum has agreed to the same term and log, and a follower that wakes asks its
 //! leader to wake too. Offers and requests to one store share their messages.
 //!
-//! A peer and a raft worker each hold this protocol in one field, `compat`. The worker passes its events to
-//! [`Sleepers::step`]. In its visit of a peer it calls [`Sleepers::settle`], and ends a leader's sleep once the version has
-//! risen.
+//! A peer and a raft worker each hold this protocol in one field, `compat`. The worker changes it only through
+//! [`Sleepers::step`], and otherwise only asks for its deadlines.
 
 mod sleep;
 
@@ -19,17 +18,18 @@ use std::{
 use telemetry::names;
 use types::{Incarnation, Instant, RegionId, StoreId};
 
-pub(crate) use self::sleep::{AwakeTimes, Sleep, deadline, end_sleep, wake_if_led_on};
 use self::sleep::{
-    SleepState, accept_sleep, leader_heard_at, may_offer_sleep, offer_sleep, on_agreed, on_store_back,
-    settle_offer,
+    AwakeTimes, SleepState, accept_sleep, end_sleep, leader_heard_at, may_offer_sleep, offer_sleep,
+    on_agreed, on_store_back, settle_offer,
 };
+pub(crate) use self::sleep::{Sleep, wake_if_led_on};
 use crate::{
     health::state::{other::OtherHealth, other_stores::OtherStores},
     lease::{DigestChanges, LeasePeer},
     limits::{OFFER_TIMEOUTS, SLEEP_ITEMS_MAX},
     message::{Lane, SleepDigest, SleepMessage, SleepOffer, Sleeper, StoreMessage},
     replica::{RoundOutput, Scope},
+    shared::Shared,
 };
 
 /// A peer as this protocol sees it.
@@ -39,21 +39,35 @@ pub(crate) trait SleepPeer: LeasePeer {
 }
 
 /// The events of a raft worker that concern this protocol.
-pub(crate) enum Event {
-    Message(StoreId, SleepMessage),
+pub(crate) enum Event<'a, 's, P> {
+    Message(&'a mut Scope<'s, P>, StoreId, SleepMessage),
     /// The health of another store has changed.
     Health {
+        scope: &'a mut Scope<'s, P>,
         store: StoreId,
         before: OtherHealth,
         is_restarted: bool,
     },
+    /// The round begins to visit its peers.
+    Collecting {
+        shared: &'a Shared,
+        awake_count: u32,
+    },
+    /// A peer is about to propose its writes.
+    Visiting(&'a mut P),
+    /// A peer has handed over its output.
+    Visited(&'a mut P, &'a OtherStores, &'a Shared),
     /// The round has visited all its peers.
-    Collected,
+    Collected(&'a mut Scope<'s, P>),
+    /// A peer leaves the worker.
+    Retired(&'a P),
 }
 
 /// A raft worker's state for all its sleeping peers together.
 #[derive(Default)]
 pub(crate) struct Sleepers {
+    /// The times for this round; none from cluster version 3 on.
+    awake_times: Option<AwakeTimes>,
     /// Idle leaders that will offer sleep together.
     candidates: BTreeSet<RegionId>,
     /// The time of their offers.
@@ -84,12 +98,46 @@ impl Sleepers {
         [self.offer_at, self.wakes_at].into_iter().flatten().min()
     }
 
+    /// Returns the time at which a peer needs a round because of its sleep.
+    pub(crate) fn deadline_of(&self, peer: &impl SleepPeer) -> Instant {
+        self.awake_times.map_or(Instant::MAX, |times| sleep::deadline(peer, times))
+    }
+
+    /// Takes an event of the worker.
+    #[inline]
+    pub(crate) fn step(
+        &mut self,
+        now: Instant,
+        digests: &mut DigestChanges,
+        event: Event<'_, '_, impl SleepPeer>,
+    ) {
+        match event {
+            Event::Message(scope, from, message) => self.on_sleep(scope, now, from, message),
+            Event::Health { scope, store, before, is_restarted } => {
+                on_sleepers_store(scope, now, store, before, is_restarted)
+            }
+            Event::Collecting { shared, awake_count } => {
+                self.awake_times = AwakeTimes::among(awake_count, shared)
+            }
+            Event::Visiting(peer) => {
+                // The version may have risen during a sleep. Only a leader that is awake asks to be fortified.
+                if self.awake_times.is_none() && peer.is_leader() {
+                    end_sleep(peer, now);
+                }
+            }
+            Event::Visited(peer, others, shared) => {
+                self.settle(now, shared.config.heartbeat_interval, peer, others, digests)
+            }
+            Event::Collected(scope) => self.settle_sleep(scope, digests, now),
+            Event::Retired(peer) => digests.remove(peer.sleep()),
+        }
+    }
+
     /// Settles the sleep of a peer after its round: it may have fallen asleep, have woken, or be idle.
-    pub(crate) fn settle(
+    fn settle(
         &mut self,
         now: Instant,
         heartbeat_interval: Duration,
-        awake_times: Option<AwakeTimes>,
         peer: &mut impl SleepPeer,
         others: &OtherStores,
         digests: &mut DigestChanges,
@@ -99,7 +147,7 @@ impl Sleepers {
         }
         match &peer.sleep().state {
             SleepState::Awake => {
-                if awake_times.is_some_and(|times| may_offer_sleep(peer, now, times)) {
+                if self.awake_times.is_some_and(|times| may_offer_sleep(peer, now, times)) {
                     self.candidates.insert(peer.region_id());
                     self.offer_at.get_or_insert(now + heartbeat_interval);
                 }
@@ -128,23 +176,6 @@ impl Sleepers {
         self.wakes.insert(peer.region_id(), WakeRequest { since: now, due });
         let at = self.wakes_at.get_or_insert(due);
         *at = due.min(*at);
-    }
-
-    /// Takes an event of the worker.
-    pub(crate) fn step(
-        &mut self,
-        scope: &mut Scope<'_, impl SleepPeer>,
-        digests: &mut DigestChanges,
-        now: Instant,
-        event: Event,
-    ) {
-        match event {
-            Event::Message(from, message) => self.on_sleep(scope, now, from, message),
-            Event::Health { store, before, is_restarted } => {
-                on_sleepers_store(scope, now, store, before, is_restarted)
-            }
-            Event::Collected => self.settle_sleep(scope, digests, now),
-        }
     }
 
     fn offer(&mut self, scope: &mut Scope<'_, impl SleepPeer>, now: Instant, region_id: RegionId) {
@@ -344,7 +375,7 @@ impl DigestChanges {
     }
 
     /// Uncounts a peer that has woken or ended.
-    pub(crate) fn remove(&mut self, sleep: &Sleep) {
+    fn remove(&mut self, sleep: &Sleep) {
         if sleep.is_asleep() {
             metrics::counter!(names::WAKES).increment(1);
             metrics::gauge!(names::SLEEPING_PEERS).decrement(1.0);

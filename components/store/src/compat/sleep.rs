@@ -164,7 +164,7 @@ impl Sleep {
 
 /// The times for which an idle region stays awake.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct AwakeTimes {
+pub(super) struct AwakeTimes {
     /// After the last request.
     without_request: Duration,
     /// After it woke, or got another leader.
@@ -175,7 +175,7 @@ impl AwakeTimes {
     /// Returns the times for a worker with this number of awake peers: as configured while they are few, and less the more there are.
     /// An awake region pays as much for every heartbeat as for falling asleep, and waking delays no request. From cluster version 3
     /// on there are none, because no leader offers sleep.
-    pub(crate) fn among(awake: u32, shared: &Shared) -> Option<AwakeTimes> {
+    pub(super) fn among(awake: u32, shared: &Shared) -> Option<AwakeTimes> {
         if shared.version.get().has(Feature::Support) {
             return None;
         }
@@ -210,7 +210,7 @@ impl Offered {
 }
 
 /// Returns the time at which this peer needs a round because of its sleep.
-pub(crate) fn deadline(peer: &impl SleepPeer, awake_times: AwakeTimes) -> Instant {
+pub(super) fn deadline(peer: &impl SleepPeer, awake_times: AwakeTimes) -> Instant {
     match &peer.sleep().state {
         SleepState::Awake if peer.is_leader() => peer.sleep().due(awake_times),
         SleepState::Offered(offered) => offered.until,
@@ -414,7 +414,7 @@ pub(crate) fn wake_if_led_on(peer: &mut impl SleepPeer, now: Instant, store: Sto
 }
 
 /// Wakes this leader, or withdraws its offer.
-pub(crate) fn end_sleep(peer: &mut impl SleepPeer, now: Instant) {
+pub(super) fn end_sleep(peer: &mut impl SleepPeer, now: Instant) {
     if peer.group().is_asleep() {
         peer.group_mut().wake(now);
     } else if matches!(peer.sleep().state, SleepState::Offered(_)) {

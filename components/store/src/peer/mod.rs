@@ -30,7 +30,7 @@ use types::{Index, Instant, KeyRange, PeerId, PeerIdentity, Region, RegionId, St
 pub(crate) use self::{compaction::LogRoom, proposals::ProposedCounts};
 use self::{log_age::LogAge, proposals::Proposals, reads::WaitingReads, report::Reported};
 use crate::{
-    compat::{self, AwakeTimes, Sleep},
+    compat::Sleep,
     error::{Error, Result},
     health::state::other_stores::AvoidedStores,
     lease::{FortifyState, IdleState},
@@ -183,11 +183,10 @@ impl Peer {
     }
 
     /// Returns the time at which this peer needs a round even without mail; never while it sleeps.
-    pub(crate) fn deadline(&self, awake_times: Option<AwakeTimes>) -> Instant {
+    pub(crate) fn deadline(&self, sleep_due: Instant) -> Instant {
         if self.is_quarantined {
             return operation::question_due(self).min(self.group.deadline());
         }
-        let rest = awake_times.map_or(Instant::MAX, |times| compat::deadline(self, times));
         if self.compat.is_asleep() && self.group.is_asleep() {
             return Instant::MAX;
         }
@@ -195,7 +194,7 @@ impl Peer {
         let requests =
             self.requests.as_ref().map_or(Instant::MAX, |requests| requests.deadline(self.region_id));
         let soonest = self.group.deadline().min(self.operations.deadline()).min(requests);
-        soonest.min(question).min(rest)
+        soonest.min(question).min(sleep_due)
     }
 
     /// Does the work that is due at `now`.

@@ -24,7 +24,7 @@ pub(crate) use self::disputes::saved_disputes;
 use self::{disputes::Disputes, hold::HeldRegions};
 use crate::{
     admission::waiting::{drop_request, is_awaited},
-    compat::{self, AwakeTimes, Sleepers},
+    compat::{Event, Sleepers},
     disk::space::Space,
     error::Error,
     health::{
@@ -112,7 +112,7 @@ impl Worker for RaftWorker {
         // 2. Propose; Ready → messages, log batch, committed entries.
         let touched = std::mem::take(&mut self.touched);
         self.collect(now, &touched);
-        self.compat.step(scope!(self), &mut self.support.digests, now.monotonic, compat::Event::Collected);
+        self.compat.step(now.monotonic, &mut self.support.digests, Event::Collected(scope!(self)));
         // 3. Views of the regions, before a message of this round can leave the store; timers.
         self.publish(now, &touched);
         self.support.send(scope!(self), now.monotonic);
@@ -219,8 +219,12 @@ impl RaftWorker {
                 self.support.on_list(scope!(self), now.monotonic, from, &list)
             }
             RaftMail::Sleep(from, message) => {
-                let event = compat::Event::Message(from, message);
-                self.compat.step(scope!(self), &mut self.support.digests, now.monotonic, event);
+                let scope = scope!(self);
+                self.compat.step(
+                    now.monotonic,
+                    &mut self.support.digests,
+                    Event::Message(scope, from, message),
+                );
             }
             RaftMail::Release(from, step, followers) => followers
                 .into_iter()
@@ -402,21 +406,20 @@ impl RaftWorker {
     fn collect(&mut self, now: Now, touched: &[RegionId]) {
         metrics::counter!(names::RAFT_ROUNDS).increment(1);
         metrics::counter!(names::RAFT_ROUND_REGIONS).increment(touched.len() as u64);
-        let awake_times = AwakeTimes::among(self.awake_count, &self.shared);
+        let event: Event<'_, '_, Peer> =
+            Event::Collecting { shared: &self.shared, awake_count: self.awake_count };
+        self.compat.step(now.monotonic, &mut self.support.digests, event);
         let mut proposed = ProposedCounts::default();
         for region_id in touched {
             let Some(peer) = self.peers.get_mut(region_id) else { continue };
-            if awake_times.is_none() && peer.is_leader() {
-                // The version may have risen during a sleep. Only a leader that is awake asks to be fortified.
-                compat::end_sleep(peer, now.monotonic);
-            }
+            self.compat.step(now.monotonic, &mut self.support.digests, Event::Visiting(peer));
             if !self.held.keeps(now.monotonic, peer) {
                 peer.propose_waiting(now, &self.shared, &mut proposed);
             }
             peer.collect_ready(now, &self.shared, &self.others, &mut self.out);
             peer.note_log(&mut self.with_log);
-            let (interval, digests) = (self.shared.config.heartbeat_interval, &mut self.support.digests);
-            self.compat.settle(now.monotonic, interval, awake_times, peer, &self.others, digests);
+            let event = Event::Visited(peer, &self.others, &self.shared);
+            self.compat.step(now.monotonic, &mut self.support.digests, event);
             self.support.settle(now.monotonic, peer, &self.others, &self.shared);
         }
         proposed.publish();
@@ -425,7 +428,6 @@ impl RaftWorker {
     /// Publishes the new state of the touched peers, gathers their reports to placement, and sets their timers. Each
     /// peer gets one visit, as in [`RaftWorker::collect`]. Removed peers that have nothing under way end here.
     fn publish(&mut self, now: Now, touched: &[RegionId]) {
-        let awake_times = AwakeTimes::among(self.awake_count, &self.shared);
         let mut ended = Vec::new();
         for region_id in touched {
             let Some(peer) = self.peers.get_mut(region_id) else { continue };
@@ -435,7 +437,7 @@ impl RaftWorker {
                 continue;
             }
             peer.report(now.monotonic, &mut self.leadership_changes);
-            peer.schedule(peer.deadline(awake_times), &mut self.timers);
+            peer.schedule(peer.deadline(self.compat.deadline_of(peer)), &mut self.timers);
         }
         ended
             .into_iter()

@@ -6,7 +6,7 @@ use types::{Instant, PeerId, RegionId};
 
 use super::{RaftWorker, ReportedLeader, disputes::Disputes};
 use crate::{
-    compat::SleepPeer,
+    compat::{Event, Sleepers},
     health::state::other_stores::AvoidedStores,
     lease::Support,
     operation::{Host, Peers},
@@ -24,6 +24,7 @@ struct HostedPeers<'a> {
     priority: i32,
     avoided: &'a Arc<AvoidedStores>,
     support: &'a mut Support,
+    compat: &'a mut Sleepers,
     disputes: &'a mut Disputes,
     leadership_changes: &'a mut LeadChanges,
     placement_leader: &'a mut ReportedLeader,
@@ -36,6 +37,7 @@ impl RaftWorker {
             peers,
             touched,
             support,
+            compat,
             disputes,
             leadership_changes,
             placement_leader,
@@ -49,6 +51,7 @@ impl RaftWorker {
             priority,
             avoided,
             support,
+            compat,
             disputes,
             leadership_changes,
             placement_leader,
@@ -97,10 +100,10 @@ impl Peers for HostedPeers<'_> {
         self.peers.remove(region_id)
     }
 
-    fn retire(&mut self, peer: &mut Peer) {
+    fn retire(&mut self, now: Instant, peer: &mut Peer) {
         peer.report_lost_leadership(self.leadership_changes);
         self.support.remove(peer);
-        self.support.digests.remove(peer.sleep());
+        self.compat.step(now, &mut self.support.digests, Event::Retired(peer));
     }
 
     fn note_dispute(&mut self, region_id: RegionId, out: &mut RoundOutput) {

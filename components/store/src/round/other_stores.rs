@@ -34,8 +34,8 @@ impl RaftWorker {
             lease::note_receiving(&self.shared, now, store);
         }
         self.support.follow_refusal(scope!(self), now, store, before);
-        let event = compat::Event::Health { store, before, is_restarted };
-        self.compat.step(scope!(self), &mut self.support.digests, now, event);
+        let event = compat::Event::Health { scope: scope!(self), store, before, is_restarted };
+        self.compat.step(now, &mut self.support.digests, event);
         self.support.on_support_changed(scope!(self), now, store, before);
     }
 
