@@ -25,6 +25,15 @@ pub struct Echo {
     pub sent_at: Instant,
 }
 
+impl Echo {
+    /// Returns whether a follower that fortifies its leader answers a heartbeat with this echo. One with the default echo
+    /// only tells the commit index.
+    #[must_use]
+    pub fn wants_answer(self) -> bool {
+        self != Echo::default()
+    }
+}
+
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum MessageBody {
     /// Leader to peer: entries after `prev`, or none (a probe).

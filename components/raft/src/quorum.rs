@@ -42,6 +42,12 @@ pub fn vote_result(configuration: &Configuration, answer: impl Fn(PeerId) -> Opt
     }
 }
 
+/// Returns the size of the smallest majority of `voters`.
+#[must_use]
+pub fn majority_count(voters: &[PeerId]) -> usize {
+    voters.len() / 2 + 1
+}
+
 /// Returns the highest value that a majority of `voters` has reached, or the default if there are no voters.
 pub fn majority<T: Copy + Ord + Default>(voters: &[PeerId], value: impl Fn(PeerId) -> T) -> T {
     if voters.is_empty() {
@@ -59,8 +65,8 @@ pub fn majority<T: Copy + Ord + Default>(voters: &[PeerId], value: impl Fn(PeerI
         &mut spilled[..]
     };
     values.sort_unstable();
-    // The values are ascending. The one at (n - 1) / 2 is reached by its own voter and by the n / 2 after it.
-    values[(voters.len() - 1) / 2]
+    // The values are ascending, so each is reached by its own voter and by all after it.
+    values[voters.len() - majority_count(voters)]
 }
 
 #[cfg(test)]

@@ -73,7 +73,7 @@ impl Outbox {
 fn lane_of(body: &MessageBody) -> Lane {
     match body {
         // A commit index without an answer is in no hurry, and shares the frames of appends.
-        MessageBody::Heartbeat { echo, .. } if *echo == raft::Echo::default() => Lane::Append,
+        MessageBody::Heartbeat { echo, .. } if !echo.wants_answer() => Lane::Append,
         MessageBody::Append { .. }
         | MessageBody::AppendAccepted { .. }
         | MessageBody::AppendRejected { .. }

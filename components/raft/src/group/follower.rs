@@ -75,8 +75,7 @@ impl RaftGroup {
         if commit <= last_index {
             self.set_commit(commit);
         }
-        // A heartbeat without an echo only tells the commit index.
-        if !self.is_fortifying() || echo != Echo::default() {
+        if !self.is_fortifying() || echo.wants_answer() {
             self.reply(from, MessageBody::HeartbeatResponse { echo, last_index });
         }
     }

@@ -91,7 +91,8 @@ impl Leading {
             let is_voter = peer.group().configuration().is_voter(member.id);
             epochs.extend(epoch.filter(|_| is_voter).map(|epoch| (member.store_id, epoch)));
         }
-        let (term, needed_count) = (peer.group().term(), peer.group().configuration().voters.len() / 2 + 1);
+        let term = peer.group().term();
+        let needed_count = raft::quorum::majority_count(&peer.group().configuration().voters);
         epochs.sort_unstable();
         let supporters = Supporters { needed_count, epochs: epochs.into() };
         let supporters = known.get(&supporters).cloned().unwrap_or_else(|| Arc::new(supporters));
