@@ -34,15 +34,15 @@ pub struct Mailbox<M> {
     scheduler: Arc<dyn Scheduler>,
     mail: Mutex<Vec<M>>,
     is_in_round: AtomicBool,
-    round_count: AtomicU64,
+    step_count: Arc<AtomicU64>,
 }
 
 impl<M> Mailbox<M> {
     /// Returns an empty mailbox of `actor`.
     #[must_use]
     pub fn new(actor: ActorId, scheduler: Arc<dyn Scheduler>) -> Arc<Mailbox<M>> {
-        let (is_in_round, round_count) = Default::default();
-        Arc::new(Mailbox { actor, scheduler, mail: Mutex::new(Vec::new()), is_in_round, round_count })
+        let (is_in_round, step_count) = Default::default();
+        Arc::new(Mailbox { actor, scheduler, mail: Mutex::new(Vec::new()), is_in_round, step_count })
     }
 
     pub fn send(&self, mail: M) {
@@ -91,12 +91,18 @@ impl<M> Mailbox<M> {
     #[must_use]
     pub fn progress(&self) -> Option<u64> {
         let has_work = self.is_in_round.load(Ordering::Relaxed) || self.has_mail();
-        has_work.then(|| self.round_count.load(Ordering::Relaxed))
+        has_work.then(|| self.step_count.load(Ordering::Relaxed))
     }
 
     /// Counts progress within a long round.
     pub fn note_step(&self) {
-        self.round_count.fetch_add(1, Ordering::Relaxed);
+        self.step_count.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// Returns the counter of [`Mailbox::note_step`], for code that knows no mailbox.
+    #[must_use]
+    pub fn step_counter(&self) -> Arc<AtomicU64> {
+        Arc::clone(&self.step_count)
     }
 
     pub(crate) fn begin_round(&self) {

@@ -175,8 +175,6 @@ pub(crate) struct DiskReaders {
     pub(crate) mailboxes: Vec<Arc<Mailbox<Assigned>>>,
     /// Each read holds a clone of its reader's, so the count of references is that reader's load.
     loads: Vec<Arc<()>>,
-    /// Each reader's reads of the engine so far. On a slow disk one round takes many seconds.
-    pub(crate) step_counts: Vec<Arc<AtomicU64>>,
     /// The reads that memory could not answer, in all.
     pub(crate) missed_count: AtomicU64,
 }
@@ -185,7 +183,6 @@ impl DiskReaders {
     pub(crate) fn new(mailboxes: Vec<Arc<Mailbox<Assigned>>>) -> DiskReaders {
         DiskReaders {
             loads: mailboxes.iter().map(|_| Arc::default()).collect(),
-            step_counts: mailboxes.iter().map(|_| Arc::default()).collect(),
             mailboxes,
             missed_count: AtomicU64::new(0),
         }

@@ -27,6 +27,7 @@ use crate::{
 /// The actor that may wait for the disk.
 pub(crate) struct DiskReader {
     parts: Parts,
+    /// Counts each read of the engine as progress. On a slow disk one round takes many seconds.
     step_count: Arc<AtomicU64>,
     /// In the order of their turns.
     reads: VecDeque<Assigned>,
@@ -60,7 +61,7 @@ impl Worker for DiskReader {
 
 impl DiskReader {
     pub(crate) fn new(shared: &Shared, at: usize) -> DiskReader {
-        let step_count = Arc::clone(&shared.router.disk_readers.step_counts[at]);
+        let step_count = shared.router.disk_readers.mailboxes[at].step_counter();
         DiskReader { parts: Parts::of(shared), step_count, reads: VecDeque::new(), load: Tally::default() }
     }
 }

@@ -1,9 +1,6 @@
 //! The threads that wait for the disk, and the time that each may take for a step.
 
-use std::{
-    sync::{Arc, atomic::Ordering},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 use actor::Mailbox;
 use telemetry::names;
@@ -12,7 +9,6 @@ use types::{Instant, Reason, Unfitness};
 use super::progress::Progress;
 use crate::{
     limits::{JOB_STUCK_AFTER, READ_STUCK_AFTER, STUCK_TIMEOUTS},
-    router::DiskReaders,
     shared::Shared,
 };
 
@@ -42,7 +38,7 @@ impl Threads {
         Threads(vec![
             Kind::new("log-writer", Some((write_limit, Reason::LogStuck)), [&router.log_writer]),
             Kind::new("apply", Some((write_limit, Reason::ApplyStuck)), &router.apply),
-            Kind::of_readers(&router.disk_readers),
+            Kind::new(DISK_READ, Some((READ_STUCK_AFTER, Reason::ReadStuck)), &router.disk_readers.mailboxes),
             Kind::new("sizer", job, [&router.sizer]),
             Kind::new("remover", job, [&router.remover]),
             Kind::new("collector", job, [&router.collector]),
@@ -90,16 +86,5 @@ impl Kind {
             threads: mailboxes.into_iter().cloned().map(watch).collect(),
             age: Duration::ZERO,
         }
-    }
-
-    /// Returns the disk readers, whose progress is each read of the engine.
-    fn of_readers(readers: &DiskReaders) -> Kind {
-        let watched = readers.mailboxes.iter().cloned().zip(readers.step_counts.iter().cloned());
-        let threads = watched.map(|(mailbox, steps)| Thread {
-            mark: Box::new(move || Some(mailbox.progress()? + steps.load(Ordering::Relaxed))),
-            progress: Progress::default(),
-        });
-        let limit = Some((READ_STUCK_AFTER, Reason::ReadStuck));
-        Kind { name: DISK_READ, limit, threads: threads.collect(), age: Duration::ZERO }
     }
 }
