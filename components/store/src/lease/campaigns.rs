@@ -44,7 +44,8 @@ impl Campaigns {
         peer.has_requests() || self.awaited.get(&peer.region_id()).is_some_and(|until| now < *until)
     }
 
-    pub(super) fn forget_clients(&mut self, now: Instant) {
+    /// Forgets the clients that no longer count as waiting.
+    pub(crate) fn forget_clients(&mut self, now: Instant) {
         self.awaited.retain(|_, until| now < *until);
     }
 }

@@ -123,7 +123,6 @@ impl Support {
         metrics::counter!(names::SLEEPS).increment(asleep_count.into());
         metrics::gauge!(names::SLEEPING_PEERS).increment(asleep_count);
         self.judge_stalled_leaders(scope, now, &stalled);
-        self.campaigns.forget_clients(now);
     }
 }
 

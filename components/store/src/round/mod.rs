@@ -212,6 +212,7 @@ impl RaftWorker {
             RaftMail::Preference(preference) => self.hand_over.on_preference(scope!(self), preference),
             RaftMail::Pulse(number) => {
                 self.disputes.expire(scope!(self));
+                self.support.campaigns.forget_clients(now.monotonic);
                 let is_at_rest = self.awake_count == 0 && !self.support.has_awake_peers();
                 self.shared.router.liveness.send(LivenessMail::Pulse { at: self.at, number, is_at_rest });
             }
