@@ -99,7 +99,7 @@ pub(crate) enum Overload {
 
 /// The requests that a queue gives out next.
 #[derive(Clone, Copy)]
-pub(crate) enum NextTurn {
+pub(crate) enum NextBatch {
     None,
     All,
     /// [`Policy::count_of_batch`] requests from one end, and those of the rest that pass.
@@ -191,22 +191,22 @@ impl Policy {
 
     /// Chooses the next batch. A second batch may follow a first one, so that the stores write one while they apply the other.
     /// Age alone would be no bound: in that time a fast disk takes more than an applier carries out in a second.
-    pub(crate) fn next_batch(&self, now: Instant, waiting: Waiting, under_way: UnderWay) -> NextTurn {
+    pub(crate) fn next_batch(&self, now: Instant, waiting: Waiting, under_way: UnderWay) -> NextBatch {
         let is_few = waiting.count <= self.bounds.batch_count;
         let passing = if is_few { Passing::Small } else { Passing::SmallOfLightClients };
         if !waiting.is_exempt {
             if under_way.count > self.bounds.batch_count {
-                return NextTurn::None;
+                return NextBatch::None;
             } else if under_way.size_bytes > BATCH_BYTES_MAX {
-                return NextTurn::Only(passing);
+                return NextBatch::Only(passing);
             } else if under_way.since.is_some_and(|since| now.since(since) >= APPLY_SLOW_AFTER) {
-                return NextTurn::None;
+                return NextBatch::None;
             }
         }
         if is_few && waiting.size_bytes <= BATCH_BYTES_MAX {
-            return NextTurn::All;
+            return NextBatch::All;
         }
-        NextTurn::Part(waiting.order(now), passing)
+        NextBatch::Part(waiting.order(now), passing)
     }
 
     /// Returns the most requests of one batch.

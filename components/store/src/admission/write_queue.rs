@@ -8,7 +8,7 @@ use types::{Index, Instant, Outcome, RegionId, Request};
 
 use crate::{
     admission::{
-        policy::{Bounds, NextTurn, Order, Overload, Passing, Policy, UnderWay, Waiting, is_exempt},
+        policy::{Bounds, NextBatch, Order, Overload, Passing, Policy, UnderWay, Waiting, is_exempt},
         waiting::{drop_request, is_awaited, refuse_late},
     },
     error::Error,
@@ -106,14 +106,14 @@ impl WriteQueue {
         let under_way = self.under_way();
         loop {
             let mut batch = match self.policy.next_batch(now, self.waiting(region_id), under_way) {
-                NextTurn::None => Vec::new(),
-                NextTurn::All => Vec::from(std::mem::take(&mut self.writes)),
-                NextTurn::Part(order, passing) => {
+                NextBatch::None => Vec::new(),
+                NextBatch::All => Vec::from(std::mem::take(&mut self.writes)),
+                NextBatch::Part(order, passing) => {
                     let mut part = self.take_part(order);
                     part.append(&mut self.take_passing(passing));
                     part
                 }
-                NextTurn::Only(passing) => self.take_passing(passing),
+                NextBatch::Only(passing) => self.take_passing(passing),
             };
             if batch.is_empty() {
                 return batch;

@@ -7,7 +7,7 @@ use actor::{Clock, Now, Worker};
 use engine::{KvEngine, KvStats, LifecycleRecord, LogBatch, LogEngine, Reclaim, Written};
 use kv::keys;
 use telemetry::names;
-use types::Instant;
+use types::{Instant, StoreLoad};
 
 use crate::{
     background::Background,
@@ -148,10 +148,11 @@ impl Upkeep {
         metrics::gauge!(names::KV_PENDING_COMPACTION_BYTES).set(pending_compaction_bytes as f64);
         metrics::gauge!(names::LOG_PENDING_COMPACTION_BYTES).set(log.pending_compaction_bytes() as f64);
         let free_bytes = kv.free_bytes();
-        let room_bytes =
-            free_bytes.saturating_sub(self.parts.config.reserve_bytes.saturating_add(working_bytes));
+        let reserve_bytes = self.parts.config.reserve_bytes;
+        let load =
+            StoreLoad { available_bytes: free_bytes, reserve_bytes, working_bytes, ..StoreLoad::default() };
         metrics::gauge!(names::STORE_AVAILABLE_BYTES).set(free_bytes as f64);
-        metrics::gauge!(names::STORE_ROOM_BYTES).set(room_bytes as f64);
+        metrics::gauge!(names::STORE_ROOM_BYTES).set(load.room_bytes() as f64);
         count_written(log.written(), stats.written);
         self.parts.background.publish(now);
         let ledger = &self.parts.ledger;

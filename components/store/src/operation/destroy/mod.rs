@@ -41,7 +41,7 @@ use crate::{
 
 /// A peer's knowledge of its own removal. Once the peer has left its worker, [`Lifecycle`](super::Lifecycle) has the rest of its end.
 pub(super) struct Removal {
-    /// True once an applied configuration does not name this peer: it ends as soon as nothing is under way.
+    /// True once this peer has to end, which it does as soon as nothing is under way.
     is_certain: bool,
 }
 
