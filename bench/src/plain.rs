@@ -40,6 +40,7 @@ impl PlainLoad {
         let workload = Workload {
             prefix: prefix.to_owned(),
             distribution: Distribution::Sequential,
+            key_order: KeyOrder::Ordered,
             compress_ratio: 0.0,
             ..Workload::puts(key_count, value_bytes)
         };

@@ -127,7 +127,7 @@ fn pool(random: &mut Random, compress_ratio: f64) -> Bytes {
     let random_len =
         usize::try_from(whole(float(VALUE_PIECE_BYTES as u64) * compress_ratio)).unwrap_or(usize::MAX);
     for piece in pool.chunks_exact_mut(VALUE_PIECE_BYTES) {
-        piece[random_len.min(VALUE_PIECE_BYTES)..].fill(0);
+        piece[random_len.min(VALUE_PIECE_BYTES)..].fill(b'v');
     }
     pool.freeze()
 }
