@@ -9,7 +9,7 @@ RELEASED := --manifest-path tests/released/client/Cargo.toml
 PREFIX   ?= /usr/local
 PROFILE  ?= release
 # The commit from which your changes count.
-BASE     ?= $(shell git rev-parse --verify --quiet origin/main || echo HEAD)
+BASE     ?= $(firstword $(foreach ref,origin/main HEAD~ HEAD,$(shell git rev-parse --verify --quiet $(ref))))
 SHEAF     = $(abspath $(TARGET))/$(PROFILE)/sheaf
 
 .PHONY: help check demo build setup install release test test-full lint lint-scripts lint-commits compile unit mixed \
@@ -75,8 +75,8 @@ lint-scripts: needs-lint-scripts ## every shell script, the workflows, and the m
 	scripts/tool.sh actionlint
 	scripts/examples.sh lint $(TARGET)/clients/examples
 
-lint-commits:                 ## the subjects of the commits since BASE
-	@subjects=$$(git log --no-merges --format=%s $(BASE)..) && if echo "$$subjects" | grep -E '.{73}'; then \
+lint-commits:                 ## the subjects of the last commit, and of those since BASE
+	@subjects=$$(git log --no-merges --format=%s $(BASE).. && git log --no-merges --format=%s -1) && if echo "$$subjects" | grep -E '.{73}'; then \
 	    echo "error: these subjects have more than 72 characters" >&2; exit 1; fi
 
 compile:                      ## the binary and the tests, in the dev profile

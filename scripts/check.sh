@@ -6,8 +6,12 @@ base=$1
 crates=("${@:2}")
 
 if [ ${#crates[@]} -eq 0 ]; then
-    files=$(git diff --name-only --merge-base "$base" && git ls-files --others --exclude-standard)
+    files=$(git diff --name-only --no-renames --merge-base "$base" && git ls-files --others --exclude-standard)
     mapfile -t crates < <(sed -nE 's,^components/([^/]+)/.*,\1,p; s,^(proto|server|bench)/.*,\1,p' <<<"$files" | sort -u)
+    # The tests of the whole workspace take too long, but it has to compile.
+    if grep -qE '^(Cargo\.|tests/.*\.rs$)' <<<"$files"; then
+        make --no-print-directory setup lint
+    fi
 fi
 echo "crates to check: ${crates[*]:-none}"
 

@@ -23,7 +23,7 @@ jobs:
           - { targets: unit mixed seeds, cache: dev }
           - { targets: mutants, cache: mutants }
           - { targets: scale model fuzz, cache: searches }
-          - { targets: build processes, cache: release }
+          - { targets: build processes s3 console deployments, cache: release }
           - { targets: upgrade, cache: release }
           - { targets: clients, cache: release }
     steps:

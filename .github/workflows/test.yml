@@ -8,6 +8,9 @@ on:
 permissions:
   contents: read
 
+env:
+  BASE: ${{ github.event.pull_request.base.sha || github.event.before }}
+
 concurrency:
   group: test-${{ github.ref }}
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
