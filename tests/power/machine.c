@@ -40,13 +40,17 @@ int clock_gettime(clockid_t clock, struct timespec *time) {
     return result;
 }
 
+/* A compaction that only moves a table syncs nothing but the manifest. If it hung there, flushes and ingestions would hang too. */
+static int is_meant(const char *pattern, const char *path, const char *thread) {
+    return fnmatch(pattern, path, 0) == 0 || (fnmatch(pattern, thread, 0) == 0 && fnmatch("*/MANIFEST-*", path, 0) != 0);
+}
+
 static int sync_when_allowed(long call, int fd) {
     char link[64], path[PATH_MAX] = {0}, pattern[PATH_MAX], thread[16] = {0};
     prctl(PR_GET_NAME, thread);
     snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
     if (readlink(link, path, sizeof path - 1) > 0)
-        while (read_control("hangs", pattern) && (fnmatch(pattern, path, 0) == 0 || fnmatch(pattern, thread, 0) == 0))
-            usleep(10000);
+        while (read_control("hangs", pattern) && is_meant(pattern, path, thread)) usleep(10000);
     if (read_control("slow", pattern)) usleep(atoi(pattern) * 1000);
     return syscall(call, fd);
 }
