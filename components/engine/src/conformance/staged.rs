@@ -70,7 +70,7 @@ pub fn names_are_refused_that_lead_elsewhere(fixture: &mut dyn Fixture) -> Resul
     for name in ["", ".", "..", "../up", "a/b", "/root", "a\\b", ".hidden", "a b", "ä", "a\0"] {
         let result = kv.stage_create(name);
         assert!(
-            matches!(&result, Err(Error::Io { message, .. }) if message.contains("no name for a staged file")),
+            matches!(&result, Err(Error::Io { message, .. }) if message.contains("not a name for a staged file")),
             "{name:?}: {result:?}"
         );
         assert_refused(kv.stage_append(name, &[]), DiskAction::Stage);
