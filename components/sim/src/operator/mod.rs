@@ -46,8 +46,6 @@ pub struct Operator {
     /// For each open request for a timestamp, the highest one that had been received before it.
     asked_behind: BTreeMap<CallId, u64>,
     last_timestamp: u64,
-    /// False while the cluster has no clients. A store retries a request for a timestamp for as long as its caller waits.
-    pub(crate) takes_timestamps: bool,
     /// The question that the operator repeats until it has a verdict.
     verifying: Option<VerifyRegion>,
     pub verification_count: u64,
@@ -82,7 +80,6 @@ impl Operator {
             splits: Splits::new(seed, key_count, region_count),
             asked_behind: BTreeMap::new(),
             last_timestamp: 0,
-            takes_timestamps: true,
             verifying: None,
             verification_count: 0,
             timestamp_count: 0,
@@ -153,7 +150,8 @@ impl Operator {
     pub fn on_alarm(&mut self, world: &mut World, number: u64) {
         if number == TIMESTAMP {
             self.verifying.into_iter().for_each(|request| self.request(world, request));
-            if self.takes_timestamps {
+            // These are a client's requests: a store retries each for as long as its caller waits.
+            if !world.network().are_clients_cut_off {
                 self.ask_timestamp(world);
             }
             return world.alarm(world.now() + TIMESTAMP_INTERVAL, Alarm::Operator(TIMESTAMP));

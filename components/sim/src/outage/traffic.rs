@@ -44,7 +44,6 @@ pub(super) fn check(scene: &mut Scene) -> Result<(), Violation> {
     scene.world.note(format_args!("the clients leave"));
     scene.world.network().set_clients_cut_off(true);
     scene.operator.end_divisions();
-    scene.operator.takes_timestamps = false;
     let mut excess = None;
     for _ in 0..WINDOW_COUNT {
         let before = scene.world.counters();
@@ -54,7 +53,6 @@ pub(super) fn check(scene: &mut Scene) -> Result<(), Violation> {
         scene.world.note(format_args!("the stores send {what}"));
     }
     scene.world.network().set_clients_cut_off(false);
-    scene.operator.takes_timestamps = true;
     excess.map_or(Ok(()), |what| Err(Violation::Restless { what, statuses: checks::show(&scene.world) }))
 }
 
