@@ -218,9 +218,9 @@ fn copy(from: &Path, to: &Path) {
 }
 
 fn try_one(folder: &Path, mutation: &Mutation, [package, target, test]: &[String; 3]) -> Result<(), String> {
-    let cargo = |rest: &[&str]| {
+    let cargo = |seconds_max: &str, rest: &[&str]| {
         let mut command = Command::new("timeout");
-        command.args([SECONDS_MAX, env!("CARGO"), "test", "--quiet", "--offline", "--package", package]);
+        command.args([seconds_max, env!("CARGO"), "test", "--quiet", "--offline", "--package", package]);
         match target.as_str() {
             "lib" => command.arg("--lib"),
             other => command.args(["--test", other]),
@@ -230,7 +230,8 @@ fn try_one(folder: &Path, mutation: &Mutation, [package, target, test]: &[String
         command.env(SWITCH, &mutation.name).envs((package == "sim").then_some(("TEST_TIER", "full")));
         command.args(rest).current_dir(folder).output().expect("cargo runs")
     };
-    let built = cargo(&["--no-run"]);
+    // Zero sets no limit: a slow machine may take long to compile.
+    let built = cargo("0", &["--no-run"]);
     if !built.status.success() {
         return Err(format!(
             "{} does not compile:\n{}",
@@ -238,7 +239,7 @@ fn try_one(folder: &Path, mutation: &Mutation, [package, target, test]: &[String
             String::from_utf8_lossy(&built.stderr)
         ));
     }
-    let tested = cargo(&["--", "--exact", test]);
+    let tested = cargo(SECONDS_MAX, &["--", "--exact", test]);
     let said = String::from_utf8_lossy(&tested.stdout);
     if said.contains("0 passed; 0 failed") {
         return Err(format!("{}: there is no test {test}", mutation.name));
