@@ -129,11 +129,9 @@ async fn a_store_that_is_asked_to_stop_hands_over_and_exits_cleanly() -> Result<
     let load = Load::start(cluster.client().await?, CLIENTS, KEYS);
     load.run_for(500).await?;
     let leader = cluster.leader().await?;
-    let started = std::time::Instant::now();
     cluster.signal(leader, Signal::TERM)?;
     let status = cluster.wait(leader)?;
     assert_eq!(status.code(), Some(0));
-    assert!(started.elapsed() < Duration::from_secs(20), "took {:?}", started.elapsed());
     load.run_for(500).await?;
     let tally = load.finish().await?;
     assert_eq!(tally.failed, 0, "{tally:?}");

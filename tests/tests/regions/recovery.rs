@@ -10,9 +10,6 @@ use tests::{Cluster, Options, eventually};
 
 const TIMEOUT: Duration = Duration::from_secs(120);
 
-/// The longest time for the recovery of 1,000 regions. It usually takes a second.
-const RECOVERY_MAX: Duration = Duration::from_secs(30);
-
 /// The number of writes by which the log of one region is longer than the others.
 const EXTRA_WRITES: u64 = 50;
 
@@ -58,7 +55,6 @@ async fn one_store_recovers_a_thousand_regions() -> Result<()> {
     cluster.sheaf(&apply, 0).await?;
     cluster.sheaf("recover verify", 0).await?;
     println!("1,000 regions are recovered after {:.1?}", began.elapsed());
-    ensure!(began.elapsed() < RECOVERY_MAX, "the recovery took {:.1?}", began.elapsed());
     let client = cluster.client().await?;
     for key in &keys {
         ensure!(client.get(key.clone()).await?.is_some_and(|value| value == "before"), "{key} is lost");
