@@ -157,6 +157,16 @@ impl RaftGroup {
         });
     }
 
+    /// Drops all durable entries from memory, also those that a leader cannot commit. They no longer count against its limit
+    /// of uncommitted bytes, so the caller has to hold further proposals back.
+    pub fn release_uncommitted(&mut self) {
+        let persisted = self.log.persisted();
+        if let RoleState::Leader(leader) = &mut self.role {
+            leader.uncount(&self.log, self.hard_state.commit, persisted);
+        }
+        self.log.drop_up_to(persisted);
+    }
+
     fn is_hard_state_urgent(&self) -> bool {
         let offered = self.persistence.offered;
         (self.hard_state.term, self.hard_state.vote) != (offered.term, offered.vote)

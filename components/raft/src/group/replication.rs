@@ -102,9 +102,7 @@ impl RaftGroup {
         if commit < leader.first_index || commit <= earlier {
             return;
         }
-        let own_after = earlier.max(leader.first_index.prev());
-        let committed_bytes: usize = self.log.in_memory(own_after, commit).map(Entry::size_bytes).sum();
-        leader.uncommitted_bytes = leader.uncommitted_bytes.saturating_sub(committed_bytes);
+        leader.uncount(&self.log, earlier, commit);
         self.set_commit(commit);
         self.after_commit(now);
     }
@@ -170,6 +168,14 @@ impl RaftGroup {
         let is_of_this_term = echo.sent_at >= *led_since;
         progress[at].on_heard(now, if is_of_this_term { echo } else { Echo::default() });
         Ok(progress.get_mut(at))
+    }
+}
+
+impl Leader {
+    /// Subtracts this leader's entries behind `commit`, up to `last`, from its uncommitted bytes.
+    pub(super) fn uncount(&mut self, log: &Log, commit: Index, last: Index) {
+        let own = log.in_memory(commit.max(self.first_index.prev()), last);
+        self.uncommitted_bytes = self.uncommitted_bytes.saturating_sub(own.map(Entry::size_bytes).sum());
     }
 }
 

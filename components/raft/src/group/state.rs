@@ -77,7 +77,7 @@ pub(super) struct Leader {
     pub(super) led_since: Instant,
     /// The index of the first entry of this term.
     pub(super) first_index: Index,
-    /// Bytes of uncommitted entries of this term.
+    /// Bytes of uncommitted entries of this term that are in memory.
     pub(super) uncommitted_bytes: usize,
     /// The last entry whose commit is worth a message of its own.
     pub(super) last_urgent: Index,

@@ -101,6 +101,12 @@ impl WriteQueue {
         refuse_late(late, error);
     }
 
+    /// Returns the time for which the oldest unapplied batch has held the waiting writes back.
+    pub(crate) fn stalled_for(&self, now: Instant, region_id: RegionId) -> Duration {
+        let oldest = self.batches.front().filter(|_| !is_exempt(region_id));
+        oldest.map_or(Duration::ZERO, |oldest| now.since(oldest.proposed_at))
+    }
+
     /// Takes the writes to propose next, as far as the unapplied ones allow.
     pub(crate) fn take_batch(&mut self, now: Instant, region_id: RegionId) -> Vec<QueuedWrite> {
         let under_way = self.under_way();
@@ -183,6 +189,10 @@ impl WriteQueue {
     /// Refuses every write: the leadership is lost.
     pub(crate) fn fail_all(&mut self, error: &Error) {
         self.batches.clear();
+        self.refuse_waiting(error);
+    }
+
+    pub(crate) fn refuse_waiting(&mut self, error: &Error) {
         self.waiting_bytes = 0;
         self.writes.drain(..).for_each(|write| write.responder.reply(Err(error.clone())));
     }

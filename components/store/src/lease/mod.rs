@@ -52,7 +52,7 @@ pub(crate) use self::{
     exchange::SupportExchange,
     given::GivenSupport,
     idle::IdleState,
-    stall::{note_acknowledgements, note_receiving},
+    stall::{must_free_memory, note_acknowledgements, note_receiving},
     state::{FortifyState, support_epoch, supporters},
 };
 use crate::{

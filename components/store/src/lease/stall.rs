@@ -6,6 +6,8 @@
 //!
 //! A store is receiving entries unless its link is stuck, or it has acknowledged no new entry of any region for
 //! [`STALL_TIMEOUTS`] election timeouts. A narrow link that moves a backlog gets [`STALL_BEHIND_BACKLOG_MAX`].
+//!
+//! A leader that stays may wait for hours, so it [gives its memory up](must_free_memory) to the regions that can commit.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -43,6 +45,9 @@ impl Support {
         let (mut count, mut awaited) = (0, BTreeSet::new());
         for (region_id, stalled_for) in stalled {
             let Some(peer) = scope.peers.get_mut(region_id) else { continue };
+            if must_free_memory(scope.shared, *stalled_for) {
+                peer.group_mut().release_uncommitted();
+            }
             let is_receiving = |store| {
                 let health = scope.others.health_of(store);
                 let silence = now.since(acknowledged_at.get(&store).copied().unwrap_or_default());
@@ -72,6 +77,11 @@ impl Support {
             scope.out.operations.snapshots.push(SnapshotMail::Awaited(awaited));
         }
     }
+}
+
+/// Returns whether a region whose writes have stood still for this long may keep neither entries nor waiting writes in memory.
+pub(crate) fn must_free_memory(shared: &Shared, stalled_for: Duration) -> bool {
+    stalled_for >= shared.config.election_timeout * STALL_TIMEOUTS && shared.ledger.is_tight()
 }
 
 /// Notes whether a batch of one store acknowledges new entries. An empty probe passes even where entries do not.

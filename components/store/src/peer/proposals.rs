@@ -20,6 +20,7 @@ use crate::{
     },
     disk::codec,
     error::{Error, Result, from_invalid, from_kv},
+    lease,
     ledger::{Account, Reservation},
     limits::{ENTRY_JOINED_BYTES_MAX, LEDGER_PART, SETTLE_TIMEOUT},
     mail::InFlight,
@@ -223,6 +224,9 @@ impl Peer {
         let queue = &mut proposals.waiting;
         if queue.is_empty() {
             return;
+        }
+        if lease::must_free_memory(shared, queue.stalled_for(now.monotonic, self.region_id)) {
+            return queue.refuse_waiting(&why_late(&self.group, self.region_id, now.monotonic));
         }
         if self.group.is_transferring() || self.operations.holds_writes() {
             return queue.pause(now.monotonic);

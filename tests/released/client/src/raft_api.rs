@@ -65,6 +65,7 @@ const _: () = {
     let _: fn(&RaftGroup) -> u64 = RaftGroup::rejected_count;
     let _: fn(&mut RaftGroup, Instant, Term) = RaftGroup::release;
     let _: fn(&mut RaftGroup, bool) = RaftGroup::release_entries;
+    let _: fn(&mut RaftGroup) = RaftGroup::release_uncommitted;
     let _: fn(&RaftGroup) -> Option<Index> = RaftGroup::replicated_index;
     let _: fn(&mut RaftGroup, Instant, PeerId, SnapshotOutcome) = RaftGroup::report_snapshot;
     let _: fn(&mut RaftGroup, Instant, PeerId) = RaftGroup::report_unreachable;

@@ -3,7 +3,7 @@
 use store::Reason;
 
 use super::*;
-use crate::cluster::{led_on, to_peers};
+use crate::cluster::{CHILD, LEDGER_BYTES, led_on, to_peers};
 
 const STEPS_DOWN_WITHIN_MS: u64 = 5_000;
 const MTU: usize = 1_400;
@@ -64,6 +64,28 @@ fn a_stuck_leader_steps_down_although_its_uncommitted_configuration_needs_it() {
     cluster.advance(millis(500));
     assert!(status(&cluster, FIRST).last.index > last_index, "it has entered the joint configuration");
     successor(&mut cluster);
+}
+
+#[test]
+fn a_stuck_leader_that_stays_leaves_its_memory_to_the_other_regions() {
+    let mut cluster = fortified();
+    assert_eq!(cluster.admin(FIRST, cluster.split_at(FIRST, "m", 8)), Ok(()));
+    cluster.pass(millis(1_000));
+    let voters = [FIRST, THIRD].map(|store| (status(&cluster, store).peer.id.0, store));
+    cluster.set_peers(FIRST, 9, &voters);
+    cluster.is_forgetful = true;
+    drop_large(&mut cluster, MTU, |_, to| to == THIRD);
+    // Nine of these fill the writes' share of the memory: first as entries, and then as waiting writes.
+    let value = "x".repeat(usize::try_from(LEDGER_BYTES / 19).unwrap());
+    let stuck = [(); 9].map(|()| cluster.start_put(FIRST, "a", &value));
+    cluster.pass(millis(STEPS_DOWN_WITHIN_MS + 1_000));
+    (0..9).for_each(|_| drop(cluster.start_put(FIRST, "b", &value)));
+    assert_eq!(cluster.leaders(CHILD), [FIRST]);
+    assert_eq!(cluster.put_to(CHILD, "z", &value), Ok(Outcome::Done));
+
+    cluster.lose_nothing();
+    cluster.pass(millis(30_000));
+    stuck.into_iter().for_each(|put| assert_eq!(cluster.finish(put), Ok(Outcome::Done)));
 }
 
 #[test]
