@@ -10,8 +10,8 @@
 //! - A refusal deletes nothing, so the database opens again when the right file is back.
 //! - A compaction begins only while the device has room for it ([`room`]).
 
-mod mend;
 mod records;
+mod repair;
 mod room;
 mod sequence;
 mod synced;
@@ -30,7 +30,7 @@ use rocksdb::{
 };
 
 pub(crate) use self::{
-    mend::{END_MARK, drop_tables},
+    repair::{END_MARK, drop_tables},
     room::{CompactionRoom, base_level},
     synced::SyncedFile,
 };
@@ -72,7 +72,7 @@ impl Files {
         let files = Files {
             path: path.to_owned(),
             synced: synced.transpose().map_err(failed)?.map(Mutex::new),
-            manifest: Mutex::new(mend::manifest_of(path).and_then(Appended::open).map_err(failed)?),
+            manifest: Mutex::new(repair::manifest_of(path).and_then(Appended::open).map_err(failed)?),
             room: Mutex::new(CompactionRoom::new(options.compaction_bytes_max(), compaction_count)),
             options: rocks,
         };
@@ -172,7 +172,7 @@ impl LogFile {
 pub(crate) fn open_checked(path: &Path, rocks: &rocksdb::Options, options: &Options) -> Result<Db> {
     let open = || {
         folder::check_current(path)?;
-        let reach = mend::mend_folder(path)?;
+        let reach = repair::repair_folder(path)?;
         if options.has_synced_file {
             check_reach(path, reach, &SyncedFile::path_for(path))?;
         }

@@ -15,7 +15,7 @@ use std::{
 
 use rocksdb::properties;
 
-use super::mend::manifest_of;
+use super::repair::manifest_of;
 use crate::{folder, rocks::Db};
 
 /// The bytes at the end of a file that are compared. An emptied file reads as zeros there after its next write.

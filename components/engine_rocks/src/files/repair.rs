@@ -37,10 +37,10 @@ pub(crate) const END_MARK: [u8; 1] = [u8::MAX];
 
 /// Checks the manifest and every file of the write-ahead log in a folder, and cuts off their unfinished writes. Returns how far
 /// their writes reach.
-pub(super) fn mend_folder(path: &Path) -> Result<Reach> {
+pub(super) fn repair_folder(path: &Path) -> Result<Reach> {
     let mut reach = Reach::default();
     match manifest_of(path) {
-        Ok(manifest) => mend(&[manifest], |edit| reach.on_edit(edit))?,
+        Ok(manifest) => repair(&[manifest], |edit| reach.on_edit(edit))?,
         // The folder is new.
         Err(failure) if failure.kind() == io::ErrorKind::NotFound => {}
         Err(failure) if failure.kind() == io::ErrorKind::InvalidData => {
@@ -50,7 +50,7 @@ pub(super) fn mend_folder(path: &Path) -> Result<Reach> {
     }
     let logs =
         folder::numbered_files(path, ".log").map_err(|failure| error::of(DiskAction::Open, failure))?;
-    mend(&logs, |batch| reach.on_batch(batch))?;
+    repair(&logs, |batch| reach.on_batch(batch))?;
     Ok(reach)
 }
 
@@ -89,7 +89,7 @@ pub(crate) fn drop_tables(path: &Path, tables: &[(u64, u64)]) -> io::Result<()> 
 }
 
 /// Checks files that were written one after the other.
-fn mend(files: &[PathBuf], mut on_write: impl FnMut(&[u8])) -> Result<()> {
+fn repair(files: &[PathBuf], mut on_write: impl FnMut(&[u8])) -> Result<()> {
     for (at, path) in files.iter().enumerate() {
         let refuse = |what: &str, offset: u64| {
             let message = format!("{what} at byte {offset} of {}", path.display());
