@@ -53,15 +53,7 @@ impl Cluster {
 
     /// Returns a line in which RocksDB says that it has slowed or stopped the writes to a store's data itself.
     pub fn find_stall(&self, at: usize) -> Result<Option<String>> {
-        let mut text = String::new();
-        for file in fs::read_dir(self.data_dir(at).join("kv"))? {
-            let file = file?;
-            if file.file_name().to_string_lossy().starts_with("LOG") {
-                text += &String::from_utf8_lossy(&fs::read(file.path())?);
-            }
-        }
-        let is_stall = |line: &&str| line.contains("Stalling writes") || line.contains("Stopping writes");
-        Ok(text.lines().find(is_stall).map(str::to_owned))
+        Ok(engine_rocks::find_stall(&self.data_dir(at).join("kv"))?)
     }
 
     /// Waits until the trash of a store has a file of a region, and returns its path.

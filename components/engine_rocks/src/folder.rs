@@ -94,6 +94,23 @@ pub(crate) fn free_bytes(path: &Path) -> u64 {
     rustix::fs::statvfs(path).map_or(u64::MAX, |stat| stat.f_bavail.saturating_mul(stat.f_frsize))
 }
 
+/// Returns a line of the info logs in an engine's folder in which RocksDB says that it has slowed or stopped writes itself.
+///
+/// # Errors
+/// Fails if the folder or one of these logs cannot be read.
+pub fn find_stall(path: &Path) -> io::Result<Option<String>> {
+    let mut text = String::new();
+    for file in fs::read_dir(path)? {
+        let file = file?;
+        if file.file_name().to_string_lossy().starts_with("LOG.old") {
+            text += &String::from_utf8_lossy(&fs::read(file.path())?);
+        }
+    }
+    text += &String::from_utf8_lossy(&fs::read(path.join("LOG"))?);
+    let is_stall = |line: &&str| line.contains("Stalling writes") || line.contains("Stopping writes");
+    Ok(text.lines().find(is_stall).map(str::to_owned))
+}
+
 /// Makes the names in a folder durable.
 pub(crate) fn sync_names(path: &Path) -> io::Result<()> {
     File::open(path)?.sync_all()

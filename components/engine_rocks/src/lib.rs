@@ -44,6 +44,7 @@ mod salvage;
 #[cfg(test)]
 mod tests;
 
+pub use folder::find_stall;
 pub use kv::RocksKv;
 pub use log::RocksLog;
 pub use options::{BlockCache, Options};

@@ -1,9 +1,7 @@
 //! A writer that is faster than the compactions.
 
-use std::fs;
-
 use engine::{KvBatch, KvEngine};
-use engine_rocks::{Options, RocksKv};
+use engine_rocks::{Options, RocksKv, find_stall};
 use script::by_tier;
 use types::Random;
 
@@ -26,9 +24,7 @@ fn an_eager_writer_is_slowed_and_never_meets_a_stall_of_rocksdb() {
     }
     let written = kv.stats().written;
     drop(kv);
-    let log = fs::read_to_string(folder.path().join("LOG")).unwrap();
-    let stall = log.lines().find(|line| line.contains("Stalling writes") || line.contains("Stopping writes"));
-    assert_eq!(stall, None);
+    assert_eq!(find_stall(folder.path()).unwrap(), None);
     assert!(
         slowed_count > 0 && written.flush_bytes > 50 << 20 && written.compaction_bytes > 0,
         "{written:?}"
