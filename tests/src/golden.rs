@@ -16,7 +16,7 @@ use proto::{kvrpcpb, tikvpb::tikv_client::TikvClient};
 use serde::{Deserialize, Serialize};
 use types::{ClusterVersion, memcomparable::encode_key};
 
-use crate::{Cluster, FaultyMachines, Options, eventually};
+use crate::{Cluster, FaultyMachines, Options, eventually, region_context};
 
 const STORES: [&str; 3] = ["store-1", "store-2", "store-3"];
 const BACKUPS: &str = "backups";
@@ -171,12 +171,10 @@ impl Golden {
         eventually("an answer to the swap", TIMEOUT, async || {
             let region = client.find_region(Golden::SESSION_KEY).await?;
             let context = kvrpcpb::Context {
-                region_id: region.id.0,
-                region_epoch: Some(region.epoch.into()),
                 sheaf_client_id: client_id,
                 sheaf_sequence: 1,
                 sheaf_low_water_mark: 1,
-                ..kvrpcpb::Context::default()
+                ..region_context(&region)
             };
             let request = kvrpcpb::RawCasRequest {
                 context: Some(context),

@@ -63,4 +63,4 @@ pub use power::{Fsync, PowerSupply, Tail};
 #[cfg(feature = "processes")]
 pub use verb::{Verb, items};
 #[cfg(feature = "processes")]
-pub use wire::{EncodedBatch, streamed, unary, unfinished};
+pub use wire::{EncodedBatch, region_context, streamed, unary, unfinished};

@@ -31,6 +31,11 @@ impl Cluster {
         cpu_time(&self.pid(at)?.to_string())
     }
 
+    /// Returns the CPU time that each store has used.
+    pub fn cpu_times(&self) -> Result<Vec<Duration>> {
+        (0..self.addresses().len()).map(|at| self.cpu_time(at)).collect()
+    }
+
     /// Returns the memory of a store's process that no file backs, in bytes.
     pub fn memory_bytes(&self, at: usize) -> Result<u64> {
         self.status_bytes(at, "RssAnon:")

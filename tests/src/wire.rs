@@ -1,4 +1,4 @@
-//! gRPC calls with arbitrary bytes as messages.
+//! gRPC calls without a client: their context, and arbitrary bytes as messages.
 
 use std::{
     pin::Pin,
@@ -9,6 +9,7 @@ use anyhow::{Context, Result};
 use bytes::{Buf, BufMut, Bytes};
 use futures::Stream;
 use http::uri::PathAndQuery;
+use proto::kvrpcpb;
 use tonic::{
     Request, Status, Streaming,
     body::Body,
@@ -16,6 +17,7 @@ use tonic::{
     codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder},
     transport::Channel,
 };
+use types::Region;
 
 /// A codec that passes bytes unchanged.
 #[derive(Clone, Copy, Default)]
@@ -62,6 +64,12 @@ pub struct EncodedBatch {
     pub items: Vec<Bytes>,
     #[prost(uint64, repeated, tag = "2")]
     pub request_ids: Vec<u64>,
+}
+
+/// Returns the context of a request to a region.
+#[must_use]
+pub fn region_context(region: &Region) -> kvrpcpb::Context {
+    kvrpcpb::Context { region_id: region.id.0, region_epoch: Some(region.epoch.into()), ..Default::default() }
 }
 
 /// Calls a method with these bytes as its request.

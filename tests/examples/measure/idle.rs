@@ -50,9 +50,9 @@ pub(crate) async fn measure(options: &Options, summary: &mut Summary) -> Result<
         before.push(cluster.metrics(at, COUNTED).await?);
     }
     // Reading the counters costs some CPU, so it happens outside of the measured time.
-    let (started, used) = (Instant::now(), testbed.cpu_times()?);
+    let (started, used) = (Instant::now(), testbed.cluster.cpu_times()?);
     tokio::time::sleep(Duration::from_secs(options.seconds)).await;
-    let (after, elapsed) = (testbed.cpu_times()?, started.elapsed().as_secs_f64());
+    let (after, elapsed) = (testbed.cluster.cpu_times()?, started.elapsed().as_secs_f64());
     let (mut cores, mut memory_bytes) = (0.0, 0);
     for (at, counted) in before.into_iter().enumerate() {
         let own = (after[at] - used[at]).as_secs_f64() / elapsed;

@@ -48,7 +48,7 @@ pub(crate) async fn measure(options: &Options, summary: &mut Summary) -> Result<
     let regions = testbed.regions().await?;
     let (one, rest) = regions.split_first().context("no region")?;
     for regions in [std::slice::from_ref(one), rest] {
-        let used = testbed.cpu_times()?;
+        let used = testbed.cluster.cpu_times()?;
         let started = Instant::now();
         let mut operations = Vec::new();
         for (region, leader) in regions {
@@ -67,8 +67,12 @@ pub(crate) async fn measure(options: &Options, summary: &mut Summary) -> Result<
             format!("move regions of {} MiB, {} at once", options.mebibytes, regions.len()),
             format!("{:.0} MB/s", rate(regions.len(), seconds)),
         );
-        let used =
-            testbed.cpu_times()?.into_iter().zip(used).map(|(after, before)| (after - before).as_secs_f64());
+        let used = testbed
+            .cluster
+            .cpu_times()?
+            .into_iter()
+            .zip(used)
+            .map(|(after, before)| (after - before).as_secs_f64());
         println!("  CPU of the stores in that time, in s: {:.2?}", used.collect::<Vec<_>>());
         testbed.wait_until_still().await?;
     }

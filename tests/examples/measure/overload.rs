@@ -8,7 +8,8 @@
 //! round until a request is refused, and then at multiples of the rate that this run has reached.
 //!
 //! The generator shares the machine with the stores. So it encodes each request once, and decodes equal answers once.
-//! It cannot use the client of `sheaf bench`, which retries, and holds requests back from a busy store.
+//! It cannot use the client of `sheaf bench`, which retries, and holds requests back from a busy store. The floods of the
+//! process tests send only as fast as a store reads or answers, so they cannot offer a given rate.
 
 use std::{
     collections::BTreeMap,
@@ -30,7 +31,7 @@ use proto::{
         batch_commands_response::{Response, response::Cmd as Reply},
     },
 };
-use tests::{Bystander, Cluster, EncodedBatch, streamed};
+use tests::{Bystander, Cluster, EncodedBatch, region_context, streamed};
 use tokio::{
     task::JoinSet,
     time::{interval, timeout_at},
@@ -117,14 +118,9 @@ pub(crate) async fn measure(options: &Options, summary: &mut Summary) -> Result<
         client.batch_put((first..first + 1_000).map(|at| (key(at), vec![7; VALUE_BYTES]))).await?;
     }
     let region = client.find_region(key(0)).await?;
-    let context = RegionContext {
-        region_id: region.id.0,
-        region_epoch: Some(region.epoch.into()),
-        ..RegionContext::default()
-    };
     let (_, leader) = cluster.region(region.id.0).await?;
     let at = cluster.find_store(leader).await?;
-    let target = Target { cluster, at, requests: encode_requests(&context, options.gets) };
+    let target = Target { cluster, at, requests: encode_requests(&region_context(&region), options.gets) };
     let mut done_rates = BTreeMap::<u64, Vec<u64>>::new();
     let (mut guess, mut multiples) = (options.rate, options.times.clone());
     for _ in 0..options.rounds {
@@ -149,7 +145,7 @@ impl Target {
     /// Sends requests at a rate, and prints their results.
     async fn load(&self, rate: u64, options: &Options) -> Result<Answers> {
         let bystander = Bystander::start(&self.cluster).await?;
-        let (began, cpu_before) = (Instant::now(), cpu_time(&self.cluster)?);
+        let (began, cpu_before) = (Instant::now(), self.cluster.cpu_times()?.iter().sum::<Duration>());
         let schedule =
             Schedule::lasting(rate as f64 / options.streams as f64, Duration::from_secs(options.seconds));
         let mut streams = JoinSet::new();
@@ -166,7 +162,8 @@ impl Target {
         while let Some(stream) = streams.join_next().await {
             answers.add(stream.context("a stream panicked")??);
         }
-        let cpu = (cpu_time(&self.cluster)? - cpu_before).div_duration_f64(began.elapsed());
+        let cpu_after: Duration = self.cluster.cpu_times()?.iter().sum();
+        let cpu = (cpu_after - cpu_before).div_duration_f64(began.elapsed());
         let (results, waits) = (answers.describe(options.seconds), bystander.stop().await?);
         println!("{rate} a second: {results}; the stores used {cpu:.2} cores; {waits}");
         Ok(answers)
@@ -188,10 +185,6 @@ fn add_means(done_rates: &BTreeMap<u64, Vec<u64>>, summary: &mut Summary) {
 
 fn key(number: u64) -> String {
     format!("key-{number:08}")
-}
-
-fn cpu_time(cluster: &Cluster) -> Result<Duration> {
-    (0..cluster.addresses().len()).map(|at| cluster.cpu_time(at)).sum()
 }
 
 impl Load {

@@ -67,7 +67,7 @@ pub(crate) async fn measure(options: &Options, summary: &mut Summary) -> Result<
             format!("all stores restart: the first write to each of {} regions", options.regions),
             figures,
         );
-        let cpu_seconds: Vec<_> = testbed.cpu_times()?.iter().map(Duration::as_secs_f64).collect();
+        let cpu_seconds: Vec<_> = testbed.cluster.cpu_times()?.iter().map(Duration::as_secs_f64).collect();
         let own = (own_cpu_time()? - own).as_secs_f64();
         println!("  CPU until then, in s: stores {cpu_seconds:.2?}, client {own:.2}");
         for at in 0..3 {

@@ -131,18 +131,13 @@ impl Testbed {
         .await
     }
 
-    /// Returns the CPU time that each store has used.
-    pub(crate) fn cpu_times(&self) -> Result<Vec<Duration>> {
-        (0..self.cluster.addresses().len()).map(|at| self.cluster.cpu_time(at)).collect()
-    }
-
     /// Waits until the stores use hardly any CPU.
     pub(crate) async fn wait_until_still(&self) -> Result<()> {
-        let mut before: Duration = self.cpu_times()?.iter().sum();
+        let mut before: Duration = self.cluster.cpu_times()?.iter().sum();
         let deadline = Instant::now() + TIMEOUT;
         loop {
             tokio::time::sleep(STILL_FOR).await;
-            let after: Duration = self.cpu_times()?.iter().sum();
+            let after: Duration = self.cluster.cpu_times()?.iter().sum();
             if after - before < STILL_FOR / 20 {
                 return Ok(());
             }

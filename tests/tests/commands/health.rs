@@ -16,7 +16,7 @@ use client::{
 use proto::{kvrpcpb, tikvpb::tikv_client::TikvClient};
 use rustix::process::Signal;
 use serde_json::Value;
-use tests::{Cluster, FaultyMachines, Fsync, Options, Verb, eventually};
+use tests::{Cluster, FaultyMachines, Fsync, Options, Verb, eventually, region_context};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,
@@ -259,8 +259,7 @@ async fn outdated_routes_and_wrong_requests_leave_a_cluster_healthy() -> Result<
     cluster.settle(3).await?;
     cluster.transfer_leader(2, 0).await?;
     let region = cluster.client().await?.find_region("key").await?;
-    let right =
-        kvrpcpb::Context { region_id: 2, region_epoch: Some(region.epoch.into()), ..Default::default() };
+    let right = region_context(&region);
     let elsewhere = proto::metapb::Peer { id: 4_711, store_id: 4_711, ..Default::default() };
     let store = TikvClient::new(cluster.channel(0).await?);
     let [overloaded] = cluster.metrics(0, ["sheaf_server_overload_refusals_total"]).await?;
@@ -289,11 +288,7 @@ async fn a_store_that_answers_busy_is_overloaded_and_stays_ready() -> Result<()>
     cluster.settle(3).await?;
     cluster.transfer_leader(2, 0).await?;
     let region = cluster.client().await?.find_region("key").await?;
-    let context = Some(kvrpcpb::Context {
-        region_id: 2,
-        region_epoch: Some(region.epoch.into()),
-        ..Default::default()
-    });
+    let context = Some(region_context(&region));
     let put = kvrpcpb::RawPutRequest {
         context,
         key: "key".into(),

@@ -13,7 +13,7 @@ use proto::{
         batch_commands_request::{Request, request::Cmd},
     },
 };
-use tests::{Cluster, eventually, streamed};
+use tests::{Cluster, eventually, region_context, streamed};
 
 use super::watch::{Watch, small_stores};
 
@@ -49,11 +49,7 @@ async fn ask_and_never_read(cluster: &Cluster, command: Cmd, count: u32, answer_
 /// Returns the context for the region of a key.
 pub(crate) async fn context_of(cluster: &Cluster, key: &'static str) -> Result<Option<kv::Context>> {
     let region = cluster.client().await?.find_region(key).await?;
-    Ok(Some(kv::Context {
-        region_id: region.id.0,
-        region_epoch: Some(region.epoch.into()),
-        ..kv::Context::default()
-    }))
+    Ok(Some(region_context(&region)))
 }
 
 /// Writes pairs whose keys begin with `pair-`.

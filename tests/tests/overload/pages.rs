@@ -3,7 +3,7 @@
 use anyhow::{Context, Result};
 use prost::Message;
 use proto::kvrpcpb::RawPutRequest;
-use tests::{Cluster, Options, unary};
+use tests::{Cluster, Options, region_context, unary};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,
@@ -30,11 +30,7 @@ async fn a_web_page_writes_nothing() -> Result<()> {
     client.put("key", "before").await?;
     let region = client.find_region("key").await?;
     let put = RawPutRequest {
-        context: Some(proto::kvrpcpb::Context {
-            region_id: region.id.0,
-            region_epoch: Some(region.epoch.into()),
-            ..proto::kvrpcpb::Context::default()
-        }),
+        context: Some(region_context(&region)),
         key: "key".into(),
         value: "after".into(),
         ..RawPutRequest::default()

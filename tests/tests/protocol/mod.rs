@@ -10,7 +10,7 @@ use std::time::Duration;
 use anyhow::{Result, bail};
 use bytes::Bytes;
 use proto::{kvrpcpb as kv, vocabulary::Region};
-use tests::{Cluster, Options, eventually};
+use tests::{Cluster, Options, eventually, region_context};
 use tonic::transport::{Channel, Endpoint};
 
 const TIMEOUT: Duration = Duration::from_secs(120);
@@ -35,11 +35,7 @@ async fn context_of(cluster: &Cluster, key: &'static str) -> Result<Option<kv::C
     let client = cluster.client().await?;
     client.get(key).await?;
     let region = client.find_region(key).await?;
-    Ok(Some(kv::Context {
-        region_id: region.id.0,
-        region_epoch: Some(region.epoch.into()),
-        ..Default::default()
-    }))
+    Ok(Some(region_context(&region)))
 }
 
 fn put(context: Option<&kv::Context>, key: impl Into<Bytes>, value: impl Into<Bytes>) -> kv::RawPutRequest {

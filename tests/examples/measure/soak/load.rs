@@ -2,7 +2,7 @@
 //!
 //! The writes of a key are numbered, and follow one another. Key and number determine the value. A read must show a write between
 //! the last one that was acknowledged before it and the last one that had begun at its end. That takes eight bytes a key,
-//! while `sheaf bench --verify` keeps every request, and checks only at the end.
+//! while `sheaf bench --verify` and [`tests::Load`] keep every request, and check only at the end.
 
 use std::{
     ops::Range,
