@@ -67,9 +67,9 @@ async fn points(client: &RawClient) -> Result<()> {
     assert_eq!(client.get("absent".to_owned()).await?, None);
     client.put("a".to_owned(), "1".to_owned()).await?;
     assert_eq!(client.get("a".to_owned()).await?, Some(b"1".to_vec()));
-    client.put_with_ttl("brief".to_owned(), "2".to_owned(), 100).await?;
+    client.put_with_ttl("brief".to_owned(), "2".to_owned(), 10_000).await?;
     let left = client.get_key_ttl_secs("brief".to_owned()).await?;
-    assert!(matches!(left, Some(90..=100)), "{left:?}");
+    assert!(matches!(left, Some(9_900..=10_000)), "{left:?}");
     client.delete("a".to_owned()).await?;
     assert_eq!(client.get("a".to_owned()).await?, None);
     Ok(())

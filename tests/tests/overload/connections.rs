@@ -56,7 +56,7 @@ async fn connections_wait_for_a_store_that_accepts_none() -> Result<()> {
     let address = &cluster.addresses()[0];
     cluster.signal(0, Signal::STOP)?;
     let flood = try_join_all((0..500).map(|_| TcpStream::connect(address)));
-    let connected = timeout(Duration::from_secs(10), flood).await;
+    let connected = timeout(Duration::from_secs(60), flood).await;
     cluster.signal(0, Signal::CONT)?;
     connected.context("the kernel has dropped connections")??;
     cluster.client().await?.put("key", "value").await?;

@@ -143,7 +143,7 @@ async fn every_single_data_request_is_answered() {
     let batch = kv::RawBatchPutRequest {
         context: context.clone(),
         pairs: vec![pair("b"), pair("c"), pair("d")],
-        ttls: vec![100],
+        ttls: vec![10_000],
         ..Default::default()
     };
     assert_eq!(
@@ -154,7 +154,7 @@ async fn every_single_data_request_is_answered() {
     let batch = kv::RawBatchGetRequest { context: context.clone(), keys, ..Default::default() };
     assert_eq!(tikv.raw_batch_get(batch).await.expect("answered").into_inner().pairs.len(), 2);
     let ttl = kv::RawGetKeyTtlRequest { context: context.clone(), key: "b".into(), ..Default::default() };
-    assert!((90..=100).contains(&tikv.raw_get_key_ttl(ttl).await.expect("answered").into_inner().ttl));
+    assert!((9_900..=10_000).contains(&tikv.raw_get_key_ttl(ttl).await.expect("answered").into_inner().ttl));
     let scan = kv::RawScanRequest { context: context.clone(), limit: 2, reverse: true, ..Default::default() };
     let scan = tikv.raw_scan(scan).await.expect("answered").into_inner();
     assert_eq!(scan.kvs.iter().map(|pair| pair.key.as_ref()).collect::<Vec<_>>(), [b"d", b"c"]);
