@@ -118,14 +118,14 @@ juicefs: needs-juicefs build  ## JuiceFS with its metadata in Sheaf
 	SHEAF_BIN=$(SHEAF) $(PROCESSES) clients::juicefs::
 
 s3: needs-s3 compile          ## backups into a real S3 server
-	rclone=$$(scripts/s3.sh $(abspath $(TARGET))/tools-s3) && RCLONE=$$rclone $(PROCESSES) backups::s3::
+	scripts/tool.sh s3 $(PROCESSES) backups::s3::
 
 console: needs-console compile ## the console's types, lint and pages
 	scripts/console.sh $(TARGET)/tools-console
 	$(PROCESSES) --test-threads 1 --show-output console::
 
 deployments: needs-deployments compile ## the generated files with Kubernetes' API server and Compose, and grpcurl
-	path=$$(scripts/deployments.sh $(abspath $(TARGET))/tools-deploy) && PATH=$$path $(PROCESSES) deployments::
+	scripts/tool.sh deploy $(PROCESSES) deployments::
 
 tikv: needs-tikv build        ## `sheaf bench` against TiKV
 	SHEAF_BIN=$(SHEAF) $(PROCESSES) --test-threads 1 tikv::

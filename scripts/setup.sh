@@ -16,7 +16,7 @@ need() {
     done
 }
 
-# Notes programs that the target's own script installs from conda-forge.
+# Notes programs that tool.sh installs from conda-forge.
 need_conda() {
     local it
     for it; do
