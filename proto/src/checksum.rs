@@ -33,7 +33,8 @@ pub(crate) fn is_sent() -> bool {
 }
 
 /// Returns the field that goes before an encoded message.
-pub(crate) fn field_for(message: &[u8]) -> [u8; FIELD_BYTES] {
+#[must_use]
+pub fn field_for(message: &[u8]) -> [u8; FIELD_BYTES] {
     let mut field = [0; FIELD_BYTES];
     field[..KEY.len()].copy_from_slice(&KEY);
     field[KEY.len()..].copy_from_slice(&xxh3_64(message).to_le_bytes());

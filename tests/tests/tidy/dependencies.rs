@@ -69,6 +69,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
         ],
     ),
     ("tests", &["types", "proto", "engine", "kv", "check", "engine_rocks", "chart", "client", "bench"]),
+    ("counts", &["types", "proto", "actor", "telemetry", "store", "engine_rocks", "transport"]),
     ("raft_mixed", &["types", "raft"]),
 ];
 
