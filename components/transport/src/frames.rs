@@ -137,8 +137,10 @@ impl FrameMaker {
             }
             bytes += size;
             count += 1;
+            if size <= BATCH_ITEM_BYTES_MAX && batch.add(&message) {
+                continue;
+            }
             match codec::encode(message) {
-                Ok(message) if size <= BATCH_ITEM_BYTES_MAX && batch.add(&message) => {}
                 Ok(message) => messages.extend(batch.take().into_iter().chain([message])),
                 Err(error) => {
                     debug_assert!(false, "the store made a message that cannot be sent: {error}");

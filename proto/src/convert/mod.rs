@@ -44,7 +44,7 @@ pub use command::{decode_command, encode_command};
 pub use context::{ApiVersion, RequestContext};
 pub use error::{Error, Result, non_zero, required};
 pub use field::{Field, all, is_set};
-pub use raft::PeerMessage;
+pub use raft::{PeerMessage, entries_behind};
 pub use region_command::{decode_region_command, encode_region_command};
 pub use store::{has_id, key_mode_of, store_state_of};
 pub use txn::{Decoded, abort, decode_txn_response, txn_query_request, txn_request};

@@ -130,7 +130,7 @@ impl TryFrom<wire::raft_message::Body> for MessageBody {
                 let prev = required(append.prev, "Append", "prev")?.into();
                 MessageBody::Append {
                     prev,
-                    entries: entries_behind(prev, append.entries)?,
+                    entries: entries_behind(prev, append.entries.into_iter().map(Ok))?,
                     commit: Index(append.commit),
                     echo: echo_of(append.stamp, "Append")?,
                 }
@@ -173,25 +173,33 @@ impl TryFrom<wire::raft_message::Body> for MessageBody {
 }
 
 impl From<Entry> for wire::Entry {
-    fn from(entry: Entry) -> wire::Entry {
-        let kind = match entry.kind {
+    fn from(Entry { term, kind, payload, .. }: Entry) -> wire::Entry {
+        wire::Entry { term: term.0, kind: wire::EntryKind::from(kind).into(), payload }
+    }
+}
+
+impl From<EntryKind> for wire::EntryKind {
+    fn from(kind: EntryKind) -> wire::EntryKind {
+        match kind {
             EntryKind::Empty => wire::EntryKind::Empty,
             EntryKind::Command => wire::EntryKind::Command,
             EntryKind::Configuration => wire::EntryKind::Configuration,
             EntryKind::Region => wire::EntryKind::Region,
-        };
-        wire::Entry { term: entry.term.0, kind: kind.into(), payload: entry.payload }
+        }
     }
 }
 
 /// Returns the entries after `prev`. Their indexes and chains are computed here, so that a sender cannot claim a chain
 /// that does not match its entries.
-fn entries_behind(prev: LogPosition, entries: Vec<wire::Entry>) -> Result<Vec<Entry>> {
+pub fn entries_behind(
+    prev: LogPosition,
+    entries: impl Iterator<Item = Result<wire::Entry>>,
+) -> Result<Vec<Entry>> {
     const NAME: &str = "Entry";
     let LogPosition { mut index, term: mut term_min, mut chain } = prev;
     entries
-        .into_iter()
         .map(|entry| {
+            let entry = entry?;
             let kind = match wire::EntryKind::try_from(entry.kind) {
                 Ok(wire::EntryKind::Empty) => EntryKind::Empty,
                 Ok(wire::EntryKind::Command) => EntryKind::Command,

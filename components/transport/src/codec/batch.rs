@@ -11,14 +11,23 @@
 use bytes::{Buf, BufMut, Bytes};
 use prost::encoding::{decode_varint, encode_varint};
 use proto::{
-    convert::{Error, Result},
-    raft::{self as wire, raft_message::Body},
+    convert::{Error, Result, entries_behind},
+    raft as wire,
     vocabulary::{LogPosition, Peer},
 };
+use raft::{Echo, Message, MessageBody};
+use store::{RaftEnvelope, StoreMessage};
+use types::{Entry, Index, Instant, PeerId, RegionId, Term};
+
+use super::{non_zero, support::decode_epoch};
 
 const APPEND: u64 = 0;
 const ACCEPTED: u64 = 1;
 const HEARTBEAT: u64 = 2;
+
+/// The messages for which a batch gets memory in advance. A vector that grows copies all of them at each step.
+const RESERVED_ITEMS_MAX: usize = 256;
+const ITEM_BYTES_MIN: usize = 10;
 
 const MALFORMED: Error =
     Error::Inconsistent { message: "RaftBatch", reason: "an item is cut off, or not known" };
@@ -28,76 +37,71 @@ const MALFORMED: Error =
 pub(crate) struct Batch {
     /// The stores and the epoch of all items.
     head: (u64, u64, u64),
-    stamp: wire::Stamp,
+    echo: Echo,
     items: Vec<u8>,
 }
 
 /// The items of a batch that are still to be read.
-pub(super) struct Items {
-    batch: wire::RaftBatch,
-    stamp: wire::Stamp,
+struct Items<'a> {
+    whole: &'a Bytes,
+    rest: &'a [u8],
 }
 
 impl Batch {
     /// Adds a message, if it has a compact form and fits the others. Returns whether it has.
-    pub(crate) fn add(&mut self, message: &wire::StoreMessage) -> bool {
-        let Some(wire::store_message::Message::Raft(message)) = &message.message else { return false };
+    pub(crate) fn add(&mut self, message: &StoreMessage) -> bool {
         // Only a cluster of version 3 has epochs, and so knows batches.
-        let wire::RaftMessage {
+        let StoreMessage::Raft(RaftEnvelope {
             region_id,
-            from: Some(from),
-            to: Some(to),
-            epoch: None,
+            from,
+            to,
             range: None,
-            term,
             replicated_index,
             is_quarantined: false,
             sync_mark: None,
-            support_epoch: support_epoch @ 1..,
-            body: Some(body),
-        } = message
+            support_epoch: Some(support_epoch),
+            message: Message { term, body, .. },
+        }) = message
         else {
             return false;
         };
-        let (kind, stamp, index) = match body {
-            Body::Append(wire::Append { stamp, commit, .. }) => (APPEND, stamp, commit),
-            Body::AppendAccepted(wire::AppendAccepted { stamp, match_index }) => {
-                (ACCEPTED, stamp, match_index)
-            }
-            Body::Heartbeat(wire::Heartbeat { stamp, commit, offers_sleep: false }) => {
-                (HEARTBEAT, stamp, commit)
-            }
-            Body::Heartbeat(_)
-            | Body::HeartbeatResponse(_)
-            | Body::AppendRejected(_)
-            | Body::VoteRequest(_)
-            | Body::VoteResponse(_)
-            | Body::TimeoutNow(_)
-            | Body::ReadIndexRequest(_)
-            | Body::ReadIndexResponse(_) => return false,
+        let (kind, echo, index) = match *body {
+            MessageBody::Append { echo, commit, .. } => (APPEND, echo, commit),
+            MessageBody::AppendAccepted { echo, match_index } => (ACCEPTED, echo, match_index),
+            MessageBody::Heartbeat { echo, commit, offers_sleep: false } => (HEARTBEAT, echo, commit),
+            MessageBody::Heartbeat { .. }
+            | MessageBody::HeartbeatResponse { .. }
+            | MessageBody::AppendRejected { .. }
+            | MessageBody::VoteRequest { .. }
+            | MessageBody::VoteResponse { .. }
+            | MessageBody::Snapshot { .. }
+            | MessageBody::TimeoutNow
+            | MessageBody::ReadIndexRequest { .. }
+            | MessageBody::ReadIndexResponse { .. } => return false,
         };
-        let (head, stamp) = ((from.store_id, to.store_id, *support_epoch), stamp.unwrap_or_default());
+        let (from, to) = (Peer::from(*from), Peer::from(*to));
+        let head = (from.store_id, to.store_id, support_epoch.0.get());
         if !self.items.is_empty() && head != self.head {
             return false;
         }
         self.head = head;
         self.put([
             kind,
-            *region_id,
+            region_id.0,
             from.id,
             widen(from.role),
             to.id,
             widen(to.role),
-            *term,
-            *replicated_index,
+            term.0,
+            replicated_index.0,
         ]);
-        if std::mem::replace(&mut self.stamp, stamp) == stamp {
-            self.put([0, *index]);
+        if std::mem::replace(&mut self.echo, echo) == echo {
+            self.put([0, index.0]);
         } else {
-            self.put([1, stamp.nonce, stamp.sent_at_nanos, *index]);
+            self.put([1, echo.nonce, echo.sent_at.0, index.0]);
         }
-        if let Body::Append(append) = body {
-            self.put_entries(append.prev.unwrap_or_default(), &append.entries);
+        if let MessageBody::Append { prev, entries, .. } = body {
+            self.put_entries((*prev).into(), entries);
         }
         true
     }
@@ -111,87 +115,95 @@ impl Batch {
         })
     }
 
-    fn put_entries(&mut self, prev: LogPosition, entries: &[wire::Entry]) {
+    fn put_entries(&mut self, prev: LogPosition, entries: &[Entry]) {
         self.put([prev.index, prev.term]);
         self.items.put_u64(prev.chain_high);
         self.items.put_u64(prev.chain_low);
         self.put([entries.len() as u64]);
         for entry in entries {
-            self.put([entry.term, widen(entry.kind), entry.payload.len() as u64]);
+            self.put([
+                entry.term.0,
+                widen(wire::EntryKind::from(entry.kind).into()),
+                entry.payload.len() as u64,
+            ]);
             self.items.extend_from_slice(&entry.payload);
         }
     }
 
     fn put<const N: usize>(&mut self, numbers: [u64; N]) {
-        numbers.into_iter().for_each(|number| encode_varint(number, &mut self.items));
+        for number in numbers {
+            match u8::try_from(number) {
+                Ok(byte @ ..0x80) => self.items.push(byte),
+                Ok(_) | Err(_) => encode_varint(number, &mut self.items),
+            }
+        }
     }
 }
 
-impl Items {
-    pub(super) fn of(batch: wire::RaftBatch) -> Items {
-        Items { batch, stamp: wire::Stamp::default() }
+/// Adds the messages of a batch, up to the first malformed one.
+pub(super) fn read(batch: &wire::RaftBatch, messages: &mut Vec<StoreMessage>) -> Result<()> {
+    let (mut items, mut echo) = (Items { whole: &batch.items, rest: &batch.items }, Echo::default());
+    messages.reserve(RESERVED_ITEMS_MAX.min(batch.items.len() / ITEM_BYTES_MIN));
+    while !items.rest.is_empty() {
+        let [kind, region_id, from, from_role, to, to_role, term, replicated_index, has_echo] =
+            items.numbers()?;
+        if has_echo != 0 {
+            let [nonce, sent_at] = items.numbers()?;
+            echo = Echo { nonce, sent_at: Instant(sent_at) };
+        }
+        messages.push(StoreMessage::Raft(RaftEnvelope {
+            region_id: RegionId(non_zero(region_id, "RaftBatch", "region_id")?),
+            from: Peer { id: from, store_id: batch.from_store_id, role: narrow(from_role)? }.try_into()?,
+            to: Peer { id: to, store_id: batch.to_store_id, role: narrow(to_role)? }.try_into()?,
+            range: None,
+            replicated_index: Index(replicated_index),
+            is_quarantined: false,
+            sync_mark: None,
+            support_epoch: decode_epoch(batch.support_epoch),
+            message: Message {
+                from: PeerId(from),
+                to: PeerId(to),
+                term: Term(term),
+                body: items.body(kind, echo)?,
+            },
+        }));
     }
+    Ok(())
+}
 
-    /// Returns the next message, or `None` at the end.
-    pub(super) fn read(&mut self) -> Result<Option<wire::RaftMessage>> {
-        if self.batch.items.is_empty() {
-            return Ok(None);
+impl Items<'_> {
+    fn body(&mut self, kind: u64, echo: Echo) -> Result<MessageBody> {
+        let [index] = self.numbers()?.map(Index);
+        match kind {
+            APPEND => {
+                let (prev, [count]) = (self.position()?.into(), self.numbers()?);
+                let entries = entries_behind(prev, (0..count).map(|_| self.entry()))?;
+                Ok(MessageBody::Append { prev, entries, commit: index, echo })
+            }
+            ACCEPTED => Ok(MessageBody::AppendAccepted { match_index: index, echo }),
+            HEARTBEAT => Ok(MessageBody::Heartbeat { commit: index, echo, offers_sleep: false }),
+            _ => Err(MALFORMED),
         }
-        let [kind, region_id, from, from_role, to, to_role, term, replicated_index, has_stamp] =
-            self.numbers()?;
-        if has_stamp != 0 {
-            [self.stamp.nonce, self.stamp.sent_at_nanos] = self.numbers()?;
-        }
-        let ([index], stamp) = (self.numbers()?, Some(self.stamp));
-        let body = match kind {
-            APPEND => Body::Append(wire::Append {
-                prev: Some(self.position()?),
-                entries: self.entries()?,
-                commit: index,
-                stamp,
-            }),
-            ACCEPTED => Body::AppendAccepted(wire::AppendAccepted { match_index: index, stamp }),
-            HEARTBEAT => Body::Heartbeat(wire::Heartbeat { commit: index, stamp, offers_sleep: false }),
-            _ => return Err(MALFORMED),
-        };
-        Ok(Some(wire::RaftMessage {
-            region_id,
-            from: Some(Peer { id: from, store_id: self.batch.from_store_id, role: narrow(from_role)? }),
-            to: Some(Peer { id: to, store_id: self.batch.to_store_id, role: narrow(to_role)? }),
-            term,
-            replicated_index,
-            support_epoch: self.batch.support_epoch,
-            body: Some(body),
-            ..wire::RaftMessage::default()
-        }))
     }
 
     fn position(&mut self) -> Result<LogPosition> {
         let [index, term] = self.numbers()?;
-        let mut half = || self.batch.items.try_get_u64().map_err(|_| MALFORMED);
+        let mut half = || self.rest.try_get_u64().map_err(|_| MALFORMED);
         Ok(LogPosition { index, term, chain_high: half()?, chain_low: half()? })
     }
 
-    fn entries(&mut self) -> Result<Vec<wire::Entry>> {
-        let [count] = self.numbers()?;
-        let entry = |_| {
-            let [term, kind, len] = self.numbers()?;
-            Ok(wire::Entry { term, kind: narrow(kind)?, payload: self.bytes(len)? })
-        };
-        (0..count).map(entry).collect()
-    }
-
-    fn bytes(&mut self, len: u64) -> Result<Bytes> {
-        let len = usize::try_from(len).ok().filter(|len| *len <= self.batch.items.len()).ok_or(MALFORMED)?;
-        Ok(self.batch.items.split_to(len))
+    fn entry(&mut self) -> Result<wire::Entry> {
+        let [term, kind, len] = self.numbers()?;
+        let payload =
+            usize::try_from(len).ok().and_then(|len| self.rest.split_off(..len)).ok_or(MALFORMED)?;
+        Ok(wire::Entry { term, kind: narrow(kind)?, payload: self.whole.slice_ref(payload) })
     }
 
     fn numbers<const N: usize>(&mut self) -> Result<[u64; N]> {
-        let (mut numbers, mut rest) = ([0; N], &self.batch.items[..]);
+        let mut numbers = [0; N];
         for number in &mut numbers {
-            *number = decode_varint(&mut rest).map_err(|_| MALFORMED)?;
+            *number = decode_varint(&mut self.rest).map_err(|_| MALFORMED)?;
         }
-        self.batch.items.advance(self.batch.items.len() - rest.len());
         Ok(numbers)
     }
 }

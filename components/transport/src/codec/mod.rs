@@ -160,11 +160,7 @@ pub(crate) fn decode_into(message: wire::StoreMessage, decoded: &mut Vec<StoreMe
     let Some(Body::RaftBatch(batch)) = message.message else {
         return decode(message).map(|it| decoded.push(it));
     };
-    let mut items = batch::Items::of(batch);
-    while let Some(item) = items.read()? {
-        decoded.push(StoreMessage::Raft(decode_raft(item)?));
-    }
-    Ok(())
+    batch::read(&batch, decoded)
 }
 
 pub(crate) fn decode(message: wire::StoreMessage) -> Result<StoreMessage> {

@@ -31,7 +31,7 @@ fn batch() -> impl Strategy<Value = (Vec<StoreMessage>, Vec<u8>)> {
         let mut batch = Batch::default();
         // Repeated messages have the same echo.
         messages = messages.into_iter().flat_map(|it| [it.clone(), it]).collect();
-        messages.retain(|message| batch.add(&encode(message.clone()).expect("it can be encoded")));
+        messages.retain(|message| batch.add(message));
         Some((messages, batch.take()?.encode_to_vec()))
     })
 }
