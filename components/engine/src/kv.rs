@@ -242,6 +242,20 @@ impl KvBatch {
         KvBatch::default()
     }
 
+    /// Returns an empty batch with memory for a little more than this one holds.
+    #[must_use]
+    pub fn successor(&self) -> KvBatch {
+        let (bytes, count) = (self.buffer.len(), self.ops.len());
+        KvBatch { buffer: Vec::with_capacity(bytes + bytes / 8), ops: Vec::with_capacity(count + count / 8) }
+    }
+
+    /// Adds the writes of another batch.
+    pub fn append(&mut self, other: &KvBatch) {
+        let offset = self.buffer.len();
+        self.buffer.extend_from_slice(&other.buffer);
+        self.ops.extend(other.ops.iter().map(|op| RawOp { start: op.start + offset, ..*op }));
+    }
+
     /// Sets the key made of `key` parts to the value made of `value` parts.
     pub fn put(&mut self, key: &[&[u8]], value: &[&[u8]]) {
         self.push(RawKind::Put, key, value);
@@ -268,6 +282,7 @@ impl KvBatch {
 
     /// Returns the write at a place in the order, which counts from zero.
     #[must_use]
+    #[inline]
     pub fn op(&self, place: usize) -> Option<KvOp<'_>> {
         self.ops.get(place).map(|op| self.view(op))
     }
@@ -317,6 +332,7 @@ impl KvBatch {
         }
     }
 
+    #[inline]
     fn view(&self, op: &RawOp) -> KvOp<'_> {
         let (key, value) = self.buffer[op.start..][..op.key_len + op.value_len].split_at(op.key_len);
         match op.kind {

@@ -37,9 +37,13 @@ pub(super) struct Buffer {
 }
 
 impl Buffer {
-    /// Returns an empty buffer with room for as many keys as this one has. A table that grows hashes each key again.
+    /// Returns an empty buffer with room for as many keys as this one has. One that grows copies and hashes them again.
     pub(super) fn successor(&self) -> Buffer {
-        Buffer { last: HashTable::with_capacity(self.last.len()), ..Buffer::default() }
+        Buffer {
+            writes: self.writes.successor(),
+            last: HashTable::with_capacity(self.last.len()),
+            ..Buffer::default()
+        }
     }
 
     pub(super) fn len(&self) -> usize {
@@ -53,13 +57,10 @@ impl Buffer {
     /// Adds a batch that deletes no range.
     pub(super) fn append(&mut self, batch: &KvBatch) {
         let Buffer { writes, previous, last, hasher, unsorted, sorted } = self;
-        for (key, value) in (0..batch.len()).map(|place| pair_at(batch, place)) {
-            let place = writes.len();
-            match value {
-                Some(value) => writes.put(&[key], &[value]),
-                None => writes.delete(&[key]),
-            }
-            let key_at = |place: &usize| pair_at(writes, *place).0;
+        writes.append(batch);
+        let key_at = |place: &usize| pair_at(writes, *place).0;
+        for place in previous.len()..writes.len() {
+            let key = key_at(&place);
             match last.entry(
                 hasher.hash_one(key),
                 |other| key_at(other) == key,
