@@ -114,8 +114,8 @@ impl Buffer {
     }
 
     pub(super) fn sort(&mut self) {
+        self.unsorted = self.in_key_order(self.unsorted.iter());
         let key_at = |place: &usize| pair_at(&self.writes, *place).0;
-        self.unsorted.sort_unstable_by_key(key_at);
         // A merge from the end by binary search: a pass over all sorted keys would miss the processor's caches with each.
         let mut old_len = self.sorted.len();
         self.sorted.extend(&self.unsorted);
@@ -131,9 +131,9 @@ impl Buffer {
 
     /// Returns the last write of each key, in the order of the keys.
     pub(super) fn to_rows(&self) -> WriteBatch {
-        let mut pairs: Vec<_> = self.last.iter().map(|place| pair_at(&self.writes, *place)).collect();
-        pairs.sort_unstable_by_key(|(key, _)| *key);
-        debug_assert!(pairs.is_sorted_by(|left, right| left.0 < right.0), "a key has one last write");
+        let places = self.in_key_order(self.last.iter());
+        let pairs = places.iter().map(|place| pair_at(&self.writes, *place));
+        debug_assert!(pairs.clone().is_sorted_by(|left, right| left.0 < right.0), "a key has one last write");
         let mut rows = WriteBatch::with_capacity_bytes(self.size_bytes());
         for (key, value) in pairs {
             match value {
@@ -144,11 +144,28 @@ impl Buffer {
         rows
     }
 
+    fn in_key_order<'a>(&self, places: impl Iterator<Item = &'a usize>) -> Vec<usize> {
+        // Most comparisons end at the heads, and so neither call a function nor read the buffer.
+        let mut places: Vec<_> = places.map(|place| (head_of(self.key_at(*place)), *place)).collect();
+        places.sort_unstable_by_key(|(head, _)| *head);
+        for run in places.chunk_by_mut(|left, right| left.0 == right.0) {
+            run.sort_by_cached_key(|(_, place)| self.key_at(*place));
+        }
+        places.iter().map(|(_, place)| *place).collect()
+    }
+
     fn key_at(&self, place: usize) -> &[u8] {
         pair_at(&self.writes, place).0
     }
 }
 
+/// Returns the first bytes of a key as a number. A lower number means a lower key.
+fn head_of(key: &[u8]) -> u128 {
+    let padded = || std::array::from_fn(|at| key.get(at).copied().unwrap_or(0));
+    u128::from_be_bytes(key.first_chunk().copied().unwrap_or_else(padded))
+}
+
+#[inline(always)]
 fn pair_at(writes: &KvBatch, place: usize) -> (&[u8], Option<&[u8]>) {
     match writes.op(place).expect("a buffer only grows") {
         KvOp::Put { key, value } => (key, Some(value)),
