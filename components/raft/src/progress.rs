@@ -228,7 +228,7 @@ impl Progress {
                 (self.sent_at + interval).min(self.heard_at.max(self.heartbeat_at) + interval)
             }
         };
-        if !(is_quiet && quorum_rests) {
+        if due == Instant::MAX || !(is_quiet && quorum_rests) {
             return due;
         }
         if self.is_waiting() && self.heartbeat_count > 0 && self.echo.sent_at >= self.heartbeat_at {

@@ -50,9 +50,19 @@ pub fn majority_count(voters: &[PeerId]) -> usize {
 
 /// Returns the highest value that a majority of `voters` has reached, or the default if there are no voters.
 pub fn majority<T: Copy + Ord + Default>(voters: &[PeerId], value: impl Fn(PeerId) -> T) -> T {
-    if voters.is_empty() {
-        return T::default();
+    match *voters {
+        [] => T::default(),
+        // A put asks more than ten times, and the median of the usual three voters needs no sort.
+        [first, second, third] => {
+            let (first, second) = (value(first), value(second));
+            value(third).clamp(first.min(second), first.max(second))
+        }
+        _ => majority_by_sorting(voters, value),
     }
+}
+
+#[inline(never)]
+fn majority_by_sorting<T: Copy + Ord + Default>(voters: &[PeerId], value: impl Fn(PeerId) -> T) -> T {
     let mut inline = [T::default(); INLINE_VOTERS];
     let mut spilled;
     let values = if let Some(values) = inline.get_mut(..voters.len()) {

@@ -408,8 +408,7 @@ impl Leader {
         if peer == own_id {
             return own;
         }
-        let found = self.progress.binary_search_by_key(&peer, |progress| progress.id);
-        found.map_or_else(|_| T::default(), |at| value(&self.progress[at]))
+        self.progress.iter().find(|progress| progress.id == peer).map_or_else(T::default, value)
     }
 
     /// Returns whether a quorum that is due to answer at `deadline` rests. A sole voter is a quorum by itself, and has to keep

@@ -86,8 +86,11 @@ impl Peer {
         others: &OtherStores,
         out: &mut RoundOutput,
     ) {
-        for _ in 0..READIES_PER_ROUND_MAX {
+        for count in 0.. {
             if !self.group.has_ready() {
+                break;
+            } else if count == READIES_PER_ROUND_MAX {
+                out.unfinished.push(self.region_id);
                 break;
             }
             let mut log = EngineLog { shared, region_id: self.region_id, failure: None };
@@ -96,9 +99,6 @@ impl Peer {
                 Isolator::new(shared).on_unreadable_log(self.region_id, &failure);
             }
             self.on_ready(now.monotonic, shared, others, ready, out);
-        }
-        if self.group.has_ready() {
-            out.unfinished.push(self.region_id);
         }
         self.group.release_entries(shared.ledger.is_tight());
         operation::advance(self, now.monotonic, shared, out);
