@@ -1,6 +1,5 @@
-//! The payloads of log entries: `sheaf.command.v1`. The leader encodes a payload once, when it proposes the entry, and
-//! each peer decodes it once, when it applies the entry. Keys and values of a decoded command are slices of the
-//! payload.
+//! The payloads of log entries: `sheaf.command.v1`. The leader encodes a payload once, when it proposes the entry.
+//! Keys and values of a decoded command are slices of the payload.
 
 use bytes::Bytes;
 use prost::Message;
@@ -10,7 +9,7 @@ use types::{
     txn::{Timestamp, TxnCommand},
 };
 
-use super::{Error, Result, error::required};
+use super::{Error, Result, error::required, puts};
 use crate::command as wire;
 
 /// Returns the payload of a command entry.
@@ -21,7 +20,10 @@ pub fn encode_command(command: LogCommand) -> Bytes {
 
 /// Parses the payload of a command entry.
 pub fn decode_command(payload: Bytes) -> Result<LogCommand> {
-    LogCommand::try_from(wire::LogCommand::decode(payload)?)
+    match puts::decode(&payload) {
+        Some(command) => Ok(command),
+        None => wire::LogCommand::decode(payload)?.try_into(),
+    }
 }
 
 impl From<LogCommand> for wire::LogCommand {
@@ -98,12 +100,7 @@ fn decode_request(request: wire::Request, previous: Option<SessionStamp>) -> Res
         return Ok(Request { session: request.session.map(Into::into), owner: request.owner, command });
     }
     let previous = required(previous, "Request", "a stamp before its step")?;
-    let stamp = SessionStamp {
-        client_id: previous.client_id,
-        sequence: previous.sequence.wrapping_add_signed(request.sequence_step.into()),
-        low_water_mark: previous.low_water_mark.wrapping_add_signed(request.mark_step.into()),
-        is_part: false,
-    };
+    let stamp = puts::stamp_behind(previous, request.sequence_step, request.mark_step);
     Ok(Request { session: Some(stamp), owner: request.owner, command })
 }
 

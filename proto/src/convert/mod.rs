@@ -31,6 +31,7 @@ mod goal;
 mod kvrpcpb;
 mod metapb;
 mod pin;
+mod puts;
 mod raft;
 mod recovery;
 mod region_command;
