@@ -22,6 +22,8 @@ pub struct Round {
     pub(crate) moved_bytes: usize,
     /// Room to encode a row, for all regions.
     row: Vec<u8>,
+    /// The key and the engine's value of the last [`Round::get_often`] in the present entry.
+    remembered: Option<(Vec<u8>, Option<Bytes>)>,
 }
 
 /// An index of the first `indexed_count` writes of the batch.
@@ -55,6 +57,7 @@ impl Round {
     /// Begins an entry. Peers cut their rounds differently, so a bound that decides an outcome counts from here.
     pub fn begin_entry(&mut self) {
         self.moved_bytes = 0;
+        self.remembered = None;
     }
 
     /// Returns the value of an engine key after this round's writes.
@@ -71,6 +74,19 @@ impl Round {
                     KvOp::Delete { .. } | KvOp::DeleteRange { .. } => Ok(None),
                 }
             }
+        }
+    }
+
+    /// Does the same for a row that each command of an entry reads, and asks the engine only once. During an entry, nothing but
+    /// the round may change that row.
+    pub(crate) fn get_often(&mut self, engine: &dyn KvEngine, key: &[u8]) -> engine::Result<Option<Bytes>> {
+        self.overlay.catch_up(&self.batch);
+        match (self.overlay.find(key), &self.remembered) {
+            (KeyState::Untouched, Some((known, value))) if known == key => Ok(value.clone()),
+            (KeyState::Untouched, _) => {
+                engine.get(key).inspect(|it| self.remembered = Some((key.to_vec(), it.clone())))
+            }
+            (KeyState::Write(_) | KeyState::Deleted, _) => self.get(engine, key),
         }
     }
 
@@ -126,6 +142,7 @@ impl Round {
     /// Empties the round. The batch keeps the memory that [`KvBatch::clear`] allows.
     pub fn clear(&mut self) {
         self.batch.clear();
+        self.remembered = None;
         self.overlay = Overlay::default();
     }
 

@@ -271,7 +271,8 @@ impl<'a> Rows<'a> {
     }
 
     fn point(&mut self, engine_key: &[u8]) -> Result<Timestamp> {
-        Ok(self.get(&[], engine_key, |row| codec::decode_safe_point(Some(row)))?.unwrap_or_default())
+        let row = self.round.get_often(self.engine, engine_key)?;
+        codec::decode_safe_point(row).map_err(|malformed| Error::corruption(self.region_id, &[], malformed))
     }
 
     fn put(&mut self, engine_key: Vec<u8>, head: Vec<u8>, value: Bytes) {
