@@ -6,13 +6,11 @@
 //!
 //! **Invariant:** a read of the first `len` writes has the same result, whatever is appended later.
 
-use std::{
-    hash::{BuildHasher, RandomState},
-    ops::Bound,
-};
+use std::{hash::BuildHasher, ops::Bound};
 
 use bytes::Bytes;
 use engine::{KvBatch, KvOp};
+use foldhash::fast::RandomState;
 use hashbrown::{HashTable, hash_table::Entry};
 use rocksdb::WriteBatch;
 
