@@ -4,12 +4,13 @@
 //! a count, so a region without requests costs nothing.
 
 use std::{
-    collections::{BTreeMap, VecDeque},
+    collections::{BTreeMap, HashMap, VecDeque},
     sync::Arc,
 };
 
 use actor::give_back;
 use bytes::Bytes;
+use foldhash::fast::FixedState;
 use parking_lot::Mutex;
 use types::{Answer, RegionId};
 
@@ -35,7 +36,7 @@ pub struct LoadMeter {
 /// The counts of every meter of a store.
 #[derive(Default)]
 pub(crate) struct Loads {
-    meters: Mutex<Vec<BTreeMap<RegionId, RegionLoad>>>,
+    meters: Mutex<Vec<HashMap<RegionId, RegionLoad, FixedState>>>,
     /// The last sampled keys of each region.
     samples: Mutex<BTreeMap<RegionId, VecDeque<Bytes>>>,
 }
@@ -59,14 +60,15 @@ impl LoadMeter {
     /// Returns a meter that counts from now on, for as long as the store runs.
     pub(crate) fn new(loads: &Arc<Loads>) -> LoadMeter {
         let mut meters = loads.meters.lock();
-        meters.push(BTreeMap::new());
+        meters.push(HashMap::default());
         LoadMeter { loads: Arc::clone(loads), at: meters.len() - 1 }
     }
 
     /// Returns the load since the last call, of the regions that had any.
     #[must_use]
     pub fn take(&self) -> BTreeMap<RegionId, RegionLoad> {
-        std::mem::take(&mut self.loads.meters.lock()[self.at])
+        let loads = std::mem::take(&mut self.loads.meters.lock()[self.at]);
+        loads.into_iter().collect()
     }
 }
 

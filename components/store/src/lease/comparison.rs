@@ -42,10 +42,8 @@ impl Support {
         from: StoreId,
         list: &SleeperList,
     ) {
-        let section =
-            scope.peers.starting_at(list.section.first).take_while(|(id, _)| **id <= list.section.last);
-        for (id, peer) in section.filter(|(id, _)| list.section.contains(**id)) {
-            if list.contains(Sleeper { region_id: *id, term: peer.group().term() }) {
+        for (region_id, peer) in scope.peers.select(|id| list.section.contains(id)) {
+            if list.contains(Sleeper { region_id, term: peer.group().term() }) {
                 continue;
             }
             if peer.fortify_state().follows(from) {
@@ -61,7 +59,7 @@ impl Support {
 pub(crate) fn list_sleepers(scope: &mut Scope<'_, impl LeasePeer>, worker_at: usize, to: StoreId) {
     let sleepers: Vec<_> = scope
         .peers
-        .values()
+        .values_mut()
         .filter_map(|peer| Some(Sleeper { region_id: peer.region_id(), term: peer.relied_on_by(to)? }))
         .collect();
     for list in SleeperList::of(worker_at as u64, scope.shared.router.raft.len() as u64, &sleepers) {

@@ -1,7 +1,8 @@
 //! The peers of a raft worker, as it lends them to a mechanism that concerns many regions at once.
 
-use std::collections::BTreeMap;
+use std::collections::HashMap;
 
+use foldhash::fast::FixedState;
 use raft::RaftGroup;
 use types::RegionId;
 
@@ -49,12 +50,13 @@ impl<P: Driven> Scope<'_, P> {
     }
 }
 
-/// Peers by region. Each is in a box, because the nodes of a B-tree are often half empty.
-pub(crate) struct PeerMap<P>(BTreeMap<RegionId, Box<P>>);
+/// Peers by region. A put looks its peers up twenty times, and walks over all peers are rare, so those sort. Each peer is in a box,
+/// because the table may be half empty.
+pub(crate) struct PeerMap<P>(HashMap<RegionId, Box<P>, FixedState>);
 
 impl<P: Replica> PeerMap<P> {
     pub(crate) fn new() -> PeerMap<P> {
-        PeerMap(BTreeMap::new())
+        PeerMap(HashMap::default())
     }
 
     pub(crate) fn get(&self, region_id: &RegionId) -> Option<&P> {
@@ -65,16 +67,20 @@ impl<P: Replica> PeerMap<P> {
         self.0.get_mut(region_id).map(Box::as_mut)
     }
 
-    pub(crate) fn values(&self) -> impl Iterator<Item = &P> {
-        self.0.values().map(Box::as_ref)
-    }
-
     pub(crate) fn values_mut(&mut self) -> impl Iterator<Item = &mut P> {
-        self.0.values_mut().map(Box::as_mut)
+        self.select(|_| true).map(|(_, peer)| peer)
     }
 
-    pub(crate) fn starting_at(&mut self, first: RegionId) -> impl Iterator<Item = (&RegionId, &mut P)> {
-        self.0.range_mut(first..).map(|(id, peer)| (id, &mut **peer))
+    /// Returns the peers of some regions, in the order of their ids.
+    #[allow(clippy::disallowed_methods, reason = "sorted before anyone sees the order")]
+    pub(crate) fn select(
+        &mut self,
+        is_meant: impl Fn(RegionId) -> bool,
+    ) -> impl Iterator<Item = (RegionId, &mut P)> {
+        let meant = self.0.iter_mut().filter(|(id, _)| is_meant(**id));
+        let mut peers: Vec<_> = meant.map(|(id, peer)| (*id, &mut **peer)).collect();
+        peers.sort_unstable_by_key(|(id, _)| *id);
+        peers.into_iter()
     }
 
     pub(crate) fn insert(&mut self, peer: P) {

@@ -6,6 +6,7 @@ mod time;
 use std::sync::Arc;
 
 use dashmap::DashMap;
+use foldhash::fast::FixedState;
 use parking_lot::Mutex;
 use types::{Index, Instant, LogPosition, PeerIdentity, Region, RegionId, RegionSize, StoreId, Term};
 
@@ -19,7 +20,7 @@ use crate::{
 /// Every region's view, by id.
 #[derive(Default)]
 pub(crate) struct Views {
-    regions: DashMap<RegionId, Arc<RegionView>>,
+    regions: DashMap<RegionId, Arc<RegionView>, FixedState>,
 }
 
 /// One region's view.
