@@ -63,6 +63,9 @@ pub(crate) const BUSY_RETRY_AFTER: Duration = Duration::from_millis(50);
 /// Bytes of entries that are read back from the disk in one piece.
 pub(crate) const REREAD_BYTES_MAX: usize = 4 << 20;
 
+/// The peers for whose output a round reserves memory in advance, in its batch for each other store.
+pub(crate) const RESERVED_PEERS_MAX: usize = 128;
+
 /// A joined entry, an append, a page of entries takes no more than this part of the ledger's limit, so that a small
 /// ledger is not filled by one of them.
 pub(crate) const LEDGER_PART: u64 = 16;

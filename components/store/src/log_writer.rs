@@ -15,7 +15,7 @@ use crate::{
     disk::version::ActiveVersion,
     health::state::{own::OwnHealth, witness::Witnesses},
     mail::{LogTask, RaftMail},
-    outbox::Outbox,
+    outbox::{Outbox, append},
     ports::Transport,
     router::Router,
     shared::{Shared, parts},
@@ -113,7 +113,7 @@ fn join(tasks: &mut Vec<LogTask>) -> Joined {
         messages: Outbox::default(),
     };
     for task in tasks.drain(..) {
-        joined.batch.writes.extend(task.batch.writes);
+        append(&mut joined.batch.writes, task.batch.writes);
         joined.batch.records.extend(task.batch.records);
         joined.batch.records_removed.extend(task.batch.records_removed);
         joined.batch.local_rows.extend(task.batch.local_rows);

@@ -14,16 +14,24 @@ use crate::{
 #[derive(Default)]
 pub(crate) struct Outbox {
     batches: BTreeMap<(StoreId, Lane), Vec<StoreMessage>>,
+    /// The capacity of a new batch of appends. One that grows copies its messages at each step.
+    pub(crate) expected_count: usize,
 }
 
 impl Outbox {
     pub(crate) fn push(&mut self, to: StoreId, lane: Lane, message: StoreMessage) {
-        self.batches.entry((to, lane)).or_default().push(message);
+        self.batch(to, lane).push(message);
     }
 
+    fn batch(&mut self, to: StoreId, lane: Lane) -> &mut Vec<StoreMessage> {
+        let capacity = if lane == Lane::Append { self.expected_count } else { 0 };
+        self.batches.entry((to, lane)).or_insert_with(|| Vec::with_capacity(capacity))
+    }
+
+    #[inline]
     pub(crate) fn push_raft(&mut self, envelope: RaftEnvelope) {
         let lane = lane_of(&envelope.message.body);
-        self.push(envelope.to.store_id, lane, StoreMessage::Raft(envelope));
+        self.batch(envelope.to.store_id, lane).push(StoreMessage::Raft(envelope));
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -43,7 +51,7 @@ impl Outbox {
     /// Adds the messages of another round.
     pub(crate) fn absorb(&mut self, other: Outbox) {
         for (key, messages) in other.batches {
-            self.batches.entry(key).or_default().extend(messages);
+            append(self.batches.entry(key).or_default(), messages);
         }
     }
 
@@ -66,6 +74,15 @@ impl Outbox {
             metrics::counter!(telemetry::names::RAFT_MESSAGES_SENT).increment(raft_count as u64);
             transport.send(to, lane, messages);
         }
+    }
+}
+
+/// Appends items, without a copy if they are the first.
+pub(crate) fn append<T>(items: &mut Vec<T>, mut more: Vec<T>) {
+    if items.is_empty() {
+        *items = more;
+    } else {
+        items.append(&mut more);
     }
 }
 

@@ -62,7 +62,7 @@ impl LaneQueue {
     }
 
     /// Adds as many messages as fit into the queue and into the store's ledger.
-    pub(crate) fn push(&self, messages: Vec<StoreMessage>, ledger: Option<&Arc<Ledger>>) {
+    pub(crate) fn push(&self, mut messages: Vec<StoreMessage>, ledger: Option<&Arc<Ledger>>) {
         let (mut dropped, mut unreserved) = (0, 0);
         {
             let mut state = self.state.lock();
@@ -71,20 +71,24 @@ impl LaneQueue {
                 self.metrics.on_dropped(DropReason::Unreachable, messages.len());
                 return;
             }
-            state.messages.reserve(messages.len());
-            for message in messages {
-                let bytes = size_of(&message);
+            messages.retain(|message| {
+                let bytes = size_of(message);
                 // The first message of an empty queue always fits, so that no bound can stop a large entry for ever.
                 if state.bytes > 0 && state.bytes + bytes > self.bytes_max {
                     dropped += 1;
-                    continue;
+                    return false;
                 }
-                if !state.reserve(own_size_of(&message), ledger) {
+                if !state.reserve(own_size_of(message), ledger) {
                     unreserved += 1;
-                    continue;
+                    return false;
                 }
                 state.bytes += bytes;
-                state.messages.push(message);
+                true
+            });
+            if state.messages.is_empty() {
+                state.messages = messages;
+            } else {
+                state.messages.append(&mut messages);
             }
             self.metrics.queue_bytes.set(state.bytes as f64);
         }

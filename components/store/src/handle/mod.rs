@@ -189,8 +189,11 @@ impl Store {
                 continue;
             }
             match message {
-                message if !part.allows(&message) => {}
-                StoreMessage::Raft(envelope) => envelopes.extend(self.take_in(envelope)),
+                ref message if !part.allows(message) => {}
+                StoreMessage::Raft(envelope) => {
+                    envelopes.push(envelope);
+                    envelopes.pop_if(|envelope| !self.take_in(envelope));
+                }
                 StoreMessage::Heartbeat(heartbeat) => {
                     router.liveness.send(LivenessMail::Heartbeat { from, heartbeat })
                 }
@@ -234,9 +237,9 @@ impl Store {
     /// leader repeats everything that is not acknowledged.
     ///
     /// An append with an entry that this store cannot decode is refused as well. If it were acknowledged and committed,
-    /// it would stop every store that applies it.
-    fn take_in(&self, mut envelope: RaftEnvelope) -> Option<RaftEnvelope> {
-        let MessageBody::Append { entries, .. } = &mut envelope.message.body else { return Some(envelope) };
+    /// it would stop every store that applies it. Returns whether the message goes on to its peer.
+    fn take_in(&self, envelope: &mut RaftEnvelope) -> bool {
+        let MessageBody::Append { entries, .. } = &mut envelope.message.body else { return true };
         let ledger = &self.inner.ledger;
         for at in 0..entries.len() {
             let entry = &mut entries[at];
@@ -245,7 +248,7 @@ impl Store {
                     .increment(1);
                 let (region_id, from) = (envelope.region_id, envelope.from.store_id);
                 tracing::warn!(region = %region_id, %from, index = %entry.index, %error, "refuse an entry that cannot be read");
-                return None;
+                return false;
             }
             let Some(payload) = ledger.copy(Account::Received, &entry.payload, Entry::OVERHEAD_BYTES) else {
                 metrics::counter!(telemetry::names::RAFT_MESSAGES_REFUSED, "reason" => "busy").increment(1);
@@ -254,11 +257,11 @@ impl Store {
                 }
                 // The rest is a valid append: a leader may send any number of entries.
                 entries.truncate(at);
-                return (at > 0).then_some(envelope);
+                return at > 0;
             };
             entry.payload = payload;
         }
-        Some(envelope)
+        true
     }
 
     /// The transport could not deliver to a store. A refused reconnect is evidence that it is down.

@@ -94,11 +94,11 @@ impl Peer {
                 break;
             }
             let mut log = EngineLog { shared, region_id: self.region_id, failure: None };
-            let ready = self.group.ready(now.monotonic, &mut log);
+            let mut ready = self.group.ready(now.monotonic, &mut log);
             if let Some(failure) = log.failure {
                 Isolator::new(shared).on_unreadable_log(self.region_id, &failure);
             }
-            self.on_ready(now.monotonic, shared, others, ready, out);
+            self.on_ready(now.monotonic, shared, others, &mut ready, out);
         }
         self.group.release_entries(shared.ledger.is_tight());
         operation::advance(self, now.monotonic, shared, out);
@@ -109,7 +109,7 @@ impl Peer {
         now: Instant,
         shared: &Shared,
         others: &OtherStores,
-        mut ready: Ready,
+        ready: &mut Ready,
         out: &mut RoundOutput,
     ) {
         if let Some(change) = ready.role_change {
@@ -138,7 +138,7 @@ impl Peer {
                     .push((self.region_id, ApplyMail::Await { region_id: self.region_id, index, read }));
             }
         }
-        operation::on_ready(self, now, shared, &ready, out);
+        operation::on_ready(self, now, shared, ready, out);
         for lost in &ready.memory_lost {
             tracing::error!(
                 region = self.region_id.0,
@@ -147,24 +147,26 @@ impl Peer {
                  store, and let the region get another replica"
             );
         }
-        self.note_divergence(shared, &ready);
-        let committed = if ready.must_persist() { self.persist(now, ready, out) } else { ready.committed };
-        self.hand_over_committed(now, committed, out);
+        self.note_divergence(shared, ready);
+        if ready.must_persist() {
+            self.persist(now, ready, out);
+        }
+        self.hand_over_committed(now, std::mem::take(&mut ready.committed), out);
     }
 
-    /// Adds the Ready's durable part to the round's batch. Returns the committed entries.
-    fn persist(&mut self, now: Instant, ready: Ready, out: &mut RoundOutput) -> Vec<Entry> {
+    /// Adds the Ready's durable part to the round's batch.
+    fn persist(&mut self, now: Instant, ready: &mut Ready, out: &mut RoundOutput) {
         let is_changed = ready.hard_state.is_some() || !ready.entries.is_empty() || ready.snapshot.is_some();
         if is_changed {
             let mut write = LogWrite {
                 region_id: self.region_id,
                 previous_last_index: self.written_index,
-                raft_state: self.needs_state_written(&ready).then(|| self.raft_state()),
+                raft_state: self.needs_state_written(ready).then(|| self.raft_state()),
                 ..LogWrite::default()
             };
             out.is_synced |=
                 ready.is_hard_state_urgent || !ready.entries.is_empty() || ready.snapshot.is_some();
-            if let Some(meta) = ready.snapshot {
+            if let Some(meta) = &ready.snapshot {
                 write.is_cleared = true;
                 write.previous_last_index = Index(0);
                 self.written_index = meta.position.index;
@@ -177,11 +179,10 @@ impl Peer {
                 self.log_age.get_or_insert_default().on_written(now, &ready.entries);
                 self.written_index = last.index;
             }
-            write.entries = ready.entries;
+            write.entries = std::mem::take(&mut ready.entries);
             out.batch.writes.push(write);
         }
         out.persisted.push((self.region_id, ready.number));
-        ready.committed
     }
 
     /// Returns whether the Raft state has to be written with this Ready. Entries that only extend the log need none: a

@@ -3,7 +3,7 @@
 use engine::{LogBatch, LogWrite, RaftState};
 use types::RegionId;
 
-use crate::{mail::ApplyMail, outbox::Outbox, router::OperationOutbox};
+use crate::{limits::RESERVED_PEERS_MAX, mail::ApplyMail, outbox::Outbox, router::OperationOutbox};
 
 /// The output of one round of a raft worker: one batch for each next stage, however many regions it touched.
 #[derive(Default)]
@@ -27,6 +27,13 @@ pub(crate) struct RoundOutput {
 }
 
 impl RoundOutput {
+    /// Gives the batches memory for the output of this many peers.
+    pub(crate) fn expect(&mut self, peer_count: usize) {
+        let count = peer_count.min(RESERVED_PEERS_MAX);
+        (self.messages.expected_count, self.messages_after_persist.expected_count) = (count, count);
+        self.batch.writes.reserve_exact(count);
+    }
+
     /// Adds a region's Raft state to the log batch.
     pub(crate) fn write_state(&mut self, region_id: RegionId, state: RaftState) {
         self.batch.writes.push(LogWrite { region_id, raft_state: Some(state), ..LogWrite::default() });

@@ -410,6 +410,7 @@ impl RaftWorker {
         let event: Event<'_, '_, Peer> =
             Event::Collecting { shared: &self.shared, awake_count: self.awake_count };
         self.compat.step(now.monotonic, &mut self.support.digests, event);
+        self.out.expect(touched.len());
         let mut proposed = ProposedCounts::default();
         for region_id in touched {
             let Some(peer) = self.peers.get_mut(region_id) else { continue };
@@ -469,8 +470,9 @@ impl RaftWorker {
 
     fn submit_applies(&mut self) {
         let router = &self.shared.router;
-        let mut batches: Vec<Vec<_>> = router.apply.iter().map(|_| Vec::new()).collect();
         let count = self.out.applies.len();
+        let mut batches: Vec<_> =
+            router.apply.iter().map(|_| Vec::with_capacity(count / router.apply.len())).collect();
         for (region_id, mail) in self.out.applies.drain(..) {
             batches[router.apply_at(region_id)].push(mail);
         }
