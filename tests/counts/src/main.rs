@@ -22,15 +22,14 @@ mod stage;
 use std::{env, path::Path};
 
 use anyhow::{Context, Result, bail, ensure};
+// As in the server.
+use mimalloc as _;
 
 use crate::{
     callgrind::Counts,
     load::{LOADS, Load},
     stage::Stage,
 };
-
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// The factor by which a count may exceed the budget. Another C library or CPU copies and hashes with other instructions.
 const TOLERANCE: f64 = 1.05;
