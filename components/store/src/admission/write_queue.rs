@@ -101,9 +101,9 @@ impl WriteQueue {
         refuse_late(late, error);
     }
 
-    /// Returns the time for which the oldest unapplied batch has held the waiting writes back.
-    pub(crate) fn stalled_for(&self, now: Instant, region_id: RegionId) -> Duration {
-        let oldest = self.batches.front().filter(|_| !is_exempt(region_id));
+    /// Returns the time for which the oldest batch behind the commit index has been waiting.
+    pub(crate) fn stalled_for(&self, now: Instant, commit: Index) -> Duration {
+        let oldest = self.batches.iter().find(|batch| batch.last_index > commit);
         oldest.map_or(Duration::ZERO, |oldest| now.since(oldest.proposed_at))
     }
 

@@ -16,6 +16,7 @@ use types::{Instant, PeerId, Reason, RegionId, StoreId};
 
 use super::{LeasePeer, Support};
 use crate::{
+    admission::policy::is_exempt,
     health::state::other_stores::OtherStores,
     limits::{STALL_BEHIND_BACKLOG_MAX, STALL_TIMEOUTS},
     mail::{LivenessMail, SnapshotMail},
@@ -45,7 +46,7 @@ impl Support {
         let (mut count, mut awaited) = (0, BTreeSet::new());
         for (region_id, stalled_for) in stalled {
             let Some(peer) = scope.peers.get_mut(region_id) else { continue };
-            if must_free_memory(scope.shared, *stalled_for) {
+            if must_free_memory(scope.shared, *region_id, *stalled_for) {
                 peer.group_mut().release_uncommitted();
             }
             let is_receiving = |store| {
@@ -80,8 +81,11 @@ impl Support {
 }
 
 /// Returns whether a region whose writes have stood still for this long may keep neither entries nor waiting writes in memory.
-pub(crate) fn must_free_memory(shared: &Shared, stalled_for: Duration) -> bool {
-    stalled_for >= shared.config.election_timeout * STALL_TIMEOUTS && shared.ledger.is_tight()
+/// The placement group keeps both, because only the bytes in memory bound its uncommitted log.
+pub(crate) fn must_free_memory(shared: &Shared, region_id: RegionId, stalled_for: Duration) -> bool {
+    stalled_for >= shared.config.election_timeout * STALL_TIMEOUTS
+        && shared.ledger.is_tight()
+        && !is_exempt(region_id)
 }
 
 /// Notes whether a batch of one store acknowledges new entries. An empty probe passes even where entries do not.

@@ -225,7 +225,8 @@ impl Peer {
         if queue.is_empty() {
             return;
         }
-        if lease::must_free_memory(shared, queue.stalled_for(now.monotonic, self.region_id)) {
+        let stalled_for = queue.stalled_for(now.monotonic, self.group.commit_index());
+        if lease::must_free_memory(shared, self.region_id, stalled_for) {
             return queue.refuse_waiting(&why_late(&self.group, self.region_id, now.monotonic));
         }
         if self.group.is_transferring() || self.operations.holds_writes() {

@@ -395,6 +395,21 @@ fn committed_entries_come_in_pages_that_need_not_be_applied_first() {
 }
 
 #[test]
+fn released_entries_commit_and_do_not_count_twice() {
+    let mut solo = Solo::leader(&[1, 2, 3], &[1]);
+    solo.propose("x");
+    solo.settle();
+    let (released, echo) = (solo.group.last().index, solo.last_echo());
+    solo.group.release_uncommitted();
+    assert_eq!((solo.group.entry_bytes(), solo.group.uncommitted_bytes()), (0, 0));
+    solo.propose("y");
+    solo.settle();
+    solo.accept(2, released, echo);
+    assert_eq!(solo.group.commit_index(), released);
+    assert_eq!(solo.group.uncommitted_bytes(), 1 + types::Entry::OVERHEAD_BYTES);
+}
+
+#[test]
 fn an_idle_peer_holds_no_entries() {
     let mut solo = Solo::leader(&[1, 2, 3], &[1]);
     solo.propose("x");
