@@ -61,6 +61,10 @@ pub(crate) const STARTS_MAX: u64 = 64;
 /// The most stores whose runs are remembered: more than a cluster has.
 pub(crate) const RUNS_MAX: usize = 4_096;
 
+/// A lane's queue also takes no more than this part of the store's memory limit. Its entries stay reserved, and writes may use
+/// half of the limit, so a slow link would otherwise stop the regions that do not need it.
+pub(crate) const QUEUE_LEDGER_PART: u64 = 4;
+
 /// Returns the most bytes that wait in a lane's queue; further messages are dropped. Messages about liveness are small
 /// and worthless when late. Raft's own windows bound the appends, and snapshots have a window of their own.
 pub(crate) const fn queue_bytes_max(lane: Lane) -> usize {

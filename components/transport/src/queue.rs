@@ -12,7 +12,7 @@ use tokio::sync::Notify;
 use crate::{
     codec::{own_size_of, size_of},
     lane_metrics::{DropReason, LaneMetrics},
-    limits::queue_bytes_max,
+    limits::{QUEUE_LEDGER_PART, queue_bytes_max},
 };
 
 /// A bounded queue. The store's threads fill it, and the lane's task empties it.
@@ -64,6 +64,8 @@ impl LaneQueue {
     /// Adds as many messages as fit into the queue and into the store's ledger.
     pub(crate) fn push(&self, mut messages: Vec<StoreMessage>, ledger: Option<&Arc<Ledger>>) {
         let (mut dropped, mut unreserved) = (0, 0);
+        let share = ledger.and_then(|it| usize::try_from(it.limit_bytes() / QUEUE_LEDGER_PART).ok());
+        let bytes_max = self.bytes_max.min(share.unwrap_or(usize::MAX));
         {
             let mut state = self.state.lock();
             if state.is_down {
@@ -74,7 +76,7 @@ impl LaneQueue {
             messages.retain(|message| {
                 let bytes = size_of(message);
                 // The first message of an empty queue always fits, so that no bound can stop a large entry for ever.
-                if state.bytes > 0 && state.bytes + bytes > self.bytes_max {
+                if state.bytes > 0 && state.bytes + bytes > bytes_max {
                     dropped += 1;
                     return false;
                 }
@@ -231,6 +233,13 @@ mod tests {
     }
 
     #[test]
+    fn a_slow_link_leaves_memory_for_writes() {
+        let (queue, ledger) = (queue(Lane::Append), Ledger::new(64 << 20));
+        (0..64).for_each(|id| queue.push(vec![message(id, 1 << 20)], Some(&ledger)));
+        assert!(ledger.reserve(Account::Proposals, 16 << 20).is_some(), "{ledger:?}");
+    }
+
+    #[test]
     fn a_message_larger_than_the_queue_passes_alone() {
         let queue = queue(Lane::Liveness);
         let stream = queue.on_connecting();
@@ -255,9 +264,11 @@ mod tests {
     #[test]
     fn queued_messages_stay_in_the_ledger_until_they_are_sent_or_dropped() {
         let queue = queue(Lane::Liveness);
-        let ledger = Ledger::new(4_096);
+        let ledger = Ledger::new(32 << 10);
+        let others = ledger.reserve(Account::Reread, 28 << 10);
         let stream = queue.on_connecting();
         queue.push(vec![message(1, 1_000), message(2, 1_000), message(3, 3_000)], Some(&ledger));
+        drop(others);
         let reserved = ledger.account_bytes(Account::Transport);
         assert!((2_000..3_000).contains(&reserved), "{reserved}: there is no room for the third");
         assert_eq!(ids(queue.take(stream).now_or_never().flatten()), [1, 2]);
