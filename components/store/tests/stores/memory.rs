@@ -139,3 +139,18 @@ fn check_no_work(version: ClusterVersion) {
     let [few, many] = taken;
     assert!(many <= few + few / 10, "{few} allocations for 100 regions in 20 s, {many} for 1,000");
 }
+
+/// Each put is an entry of its own. The count covers three stores, their disks in memory, and the test's client.
+#[test]
+fn a_put_in_a_steady_round_makes_few_allocations() {
+    let mut cluster = crate::quarantine::three_voters(ClusterVersion::LATEST);
+    cluster.is_forgetful = true;
+    let regions = cluster.split_into(FIRST, 200);
+    let mut count_rounds = || {
+        let before = allocation_count();
+        (0..5).for_each(|_| cluster.put_to_each(&regions));
+        (allocation_count() - before) / (5 * regions.len())
+    };
+    let [_, steady] = [count_rounds(), count_rounds()];
+    assert!(steady <= 80, "a put makes {steady} allocations");
+}
