@@ -14,7 +14,7 @@ SHEAF     = $(abspath $(TARGET))/$(PROFILE)/sheaf
 
 .PHONY: help check demo build setup install release test test-full lint lint-scripts lint-commits compile unit mixed \
         processes process-test clients s3 console deployments ext4 tikv juicefs upgrade seeds scale model mutants fuzz deny power-loss \
-        measure soak bench bench-curve bench-large bench-alone bench-raft
+        measure soak bench bench-curve bench-large bench-alone bench-counts bench-raft
 
 help:                         ## this list
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "make %-13s %s\n", $$1, $$2 }' Makefile
@@ -54,7 +54,7 @@ test:                         ## the tests that need no other servers or clients
 	@scripts/steps.sh setup lint compile unit mixed processes
 
 test-full:                    ## the same at full size on the optimised binary, and the long searches
-	@TEST_TIER=full scripts/steps.sh setup lint compile build unit mixed processes s3 console deployments ext4 upgrade clients seeds scale model mutants fuzz
+	@TEST_TIER=full scripts/steps.sh setup lint compile build unit mixed processes s3 console deployments ext4 upgrade clients seeds scale model mutants fuzz bench-counts
 
 scale:                        ## placement with 100 simulated stores and 200,000 regions
 	SCALE=1 cargo test --quiet --release -p placement --lib scale:: -- --nocapture
@@ -194,6 +194,9 @@ bench-large: build            ## the large tier: gigabytes, and 20 minutes of lo
 
 bench-alone: build            ## faults, transactions, operations and backups; writes their tables of benchmarks.md
 	$(MEASURE) alone $(ARGS)
+
+bench-counts: needs-bench-counts setup ## instructions, cache misses, allocations and copies per request, against a budget (LOADS="put-1000")
+	cargo run --quiet --release -p counts -- $(TARGET)/counts $(LOADS)
 
 bench-raft:                   ## the Raft core beside another implementation
 	cargo bench $(MIXED) --all-features

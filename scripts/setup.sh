@@ -44,6 +44,7 @@ needs_of() {
         need chromium javac:default-jdk-headless mvn:maven
         has apt-get || need promtool:prometheus prometheus etcd:etcd-server
         ;;
+    bench-counts) need valgrind cc:gcc ;;
     console) need npm chromium ;;
     s3) need_conda rclone ;;
     deployments) need_conda kube-apiserver kube-controller-manager kubectl etcd docker-compose grpcurl ;;

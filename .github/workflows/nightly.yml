@@ -22,7 +22,7 @@ jobs:
         include:
           - { targets: unit mixed seeds, cache: dev }
           - { targets: mutants, cache: mutants }
-          - { targets: scale model fuzz, cache: searches }
+          - { targets: scale model fuzz bench-counts, cache: searches }
           - { targets: build processes s3 console deployments, cache: release }
           - { targets: upgrade, cache: release }
           - { targets: clients, cache: release }
