@@ -64,6 +64,8 @@ pub(crate) struct Progress {
     pub(crate) has_probed: bool,
     /// True while the peer's store accepts no entries. The peer gets only empty probes.
     pub(crate) is_held: bool,
+    /// The snapshots in a row that the caller has declined to send.
+    withheld_count: u8,
     /// The time of the last message that asks for an answer.
     sent_at: Instant,
     /// The time of the last heartbeat.
@@ -134,6 +136,7 @@ impl Progress {
             wants_nudge: false,
             has_probed: false,
             is_held: false,
+            withheld_count: 0,
             sent_at: now,
             heartbeat_at: now,
             heartbeat_count: 0,
@@ -216,7 +219,14 @@ impl Progress {
     /// A peer that [waits](Progress::is_waiting) gets none once it has answered, because the caller reports the end of the wait.
     pub(crate) fn heartbeat_due(&self, behaviour: &Behaviour, is_quiet: bool, quorum_rests: bool) -> Instant {
         let interval = behaviour.heartbeat_interval;
+        let after_pause = |count: u8| {
+            self.heartbeat_at
+                + interval.saturating_mul(2_u32.saturating_pow(count.into())).min(LAGGING_PAUSE_MAX)
+        };
         let due = match self.fortification {
+            Fortification::Given if self.is_withheld() && self.is_resting() => {
+                after_pause(self.withheld_count - 1)
+            }
             Fortification::Unavailable if is_quiet => Instant::MAX,
             Fortification::Given
                 if is_quiet && (self.state == ProgressState::Replicate || self.is_resting()) =>
@@ -234,8 +244,7 @@ impl Progress {
         if self.is_waiting() && self.heartbeat_count > 0 && self.echo.sent_at >= self.heartbeat_at {
             return Instant::MAX;
         }
-        let pause = interval.saturating_mul(2_u32.saturating_pow(self.heartbeat_count.into()));
-        due.max(self.heartbeat_at + pause.min(LAGGING_PAUSE_MAX))
+        due.max(after_pause(self.heartbeat_count))
     }
 
     /// Returns whether the peer's store is reachable, and the peer needs a snapshot or the end of a hold to catch up.
@@ -273,13 +282,16 @@ impl Progress {
         has_log && self.echo.sent_at >= self.sent_at && !self.wants_heartbeat && !self.wants_nudge
     }
 
-    /// Returns whether the peer accepts no entries, knows the commit of those that it has, and has answered the last message.
+    /// Returns whether the peer can get no entries, knows the commit of those that it has, and has answered the last message.
     pub(crate) fn is_idle_in_hold(&self, commit: Index) -> bool {
-        self.is_held
-            && self.is_waiting()
+        (self.is_withheld() || (self.is_held && self.is_waiting()))
             && self.commit_sent >= commit.min(self.match_index)
             && self.echo.sent_at >= self.sent_at
             && !self.wants_heartbeat
+    }
+
+    fn is_withheld(&self) -> bool {
+        self.withheld_count > 0 && self.state == ProgressState::Probe { is_paused: true }
     }
 
     /// Returns whether the leader expects no answer, so that the peer's silence means nothing.
@@ -435,6 +447,7 @@ impl Progress {
     pub(crate) fn become_probe(&mut self, next_index: Index) {
         self.state = ProgressState::Probe { is_paused: false };
         self.next_index = next_index;
+        self.withheld_count = 0;
         self.search = None;
         self.clear_inflight();
     }
@@ -457,6 +470,13 @@ impl Progress {
     pub(crate) fn on_snapshot_failed(&mut self) {
         self.become_probe(self.match_index.next());
         self.state = ProgressState::Probe { is_paused: true };
+    }
+
+    /// Records that the caller sends no snapshot for now. The answer to the next heartbeat asks for one again.
+    pub(crate) fn on_snapshot_withheld(&mut self) {
+        let count = self.withheld_count.saturating_add(1);
+        self.on_snapshot_failed();
+        self.withheld_count = count;
     }
 
     /// Moves every instant for the model check, so that no wait hides a behaviour.

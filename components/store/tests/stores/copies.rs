@@ -200,6 +200,31 @@ fn in_a_dispute_a_follower_catches_up_by_the_log() {
     }
 }
 
+#[test]
+fn a_leader_backs_off_from_a_withheld_snapshot_that_its_majority_needs() {
+    let mut cluster = three_voters(ClusterVersion::LATEST);
+    let disk = cluster.kill(THIRD);
+    assert!(!keeps_log(&mut cluster, "z"));
+    assert_eq!(cluster.admin(FIRST, AdminAction::Dispute), Ok(()));
+    cluster.revive(THIRD, disk);
+    cluster.advance(WHILE);
+    cluster.sent.clear();
+    cluster.kill(SECOND);
+    cluster.advance(4 * WHILE);
+    cluster.sent.clear();
+    cluster.advance(WHILE);
+    let count = cluster.sent.iter().filter(|(.., message)| matches!(message, StoreMessage::Raft(_))).count();
+    assert!(count <= 8, "{count} messages in {WHILE:?}");
+    assert_eq!((cluster.leader(RegionId::FIRST), cluster.stored(THIRD, "z")), (Some(FIRST), None));
+
+    // The dispute expires.
+    for _ in 0..35 {
+        cluster.store(FIRST).note_placement_answer();
+        cluster.advance(Duration::from_secs(1));
+    }
+    assert_eq!(cluster.put(FIRST, "a", "3"), Ok(Outcome::Done));
+}
+
 /// Writes enough to truncate a region's log. Returns whether the first store has kept all of it.
 pub(crate) fn keeps_log(cluster: &mut Cluster, key: &str) -> bool {
     let region_id = cluster.find_region(FIRST, key).expect("it has the key");
