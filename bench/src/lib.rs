@@ -19,7 +19,7 @@
 //! - The verdict names each outage, each store that was absent, reads that found nothing, and work that the stores put off.
 //!
 //! The demo and the process tests start their stores with this crate too: see [`Launch`] and [`Child`]. The demo and the
-//! measurements run a [`PlainLoad`]. A measurement with requests of its own takes only [`Schedule`] or [`Latencies`].
+//! measurements run a [`PlainLoad`]. A measurement with requests of its own uses [`Schedule::run`] and [`Latencies`].
 //!
 //! Start with [`cli::run`], then `run/mod.rs` and `load/mod.rs`.
 

@@ -15,9 +15,9 @@ use std::{
     time::Duration,
 };
 
-use futures::future::join_all;
+use futures::{FutureExt, future::join_all};
 use tokio::{
-    sync::Notify,
+    sync::{Notify, mpsc},
     task::{LocalSet, spawn_local},
     time::{Instant, MissedTickBehavior, interval_at, sleep_until},
 };
@@ -69,12 +69,18 @@ pub(crate) struct Outcome {
 struct Run<T> {
     target: T,
     load: Load,
-    started: Instant,
+    dispatcher: Rc<Dispatcher>,
     generator: RefCell<Generator>,
     recorder: RefCell<Recorder>,
     /// Requests that a closed loop has sent since the warm-up.
     given_count: Cell<u64>,
     backlog: Option<Backlog>,
+}
+
+/// The clock of a run, and the pacing of an open loop. It knows neither the requests nor their results.
+struct Dispatcher {
+    started: Instant,
+    in_flight: Cell<usize>,
     is_stopped: Cell<bool>,
     /// Wakes the dispatcher of an open loop.
     wake: Arc<Notify>,
@@ -102,20 +108,17 @@ pub(crate) async fn run<T: Target>(
     };
     let run = Rc::new(Run {
         target,
-        started: Instant::now(),
+        dispatcher: Dispatcher::start(),
         generator: RefCell::new(generator),
         recorder: RefCell::new(Recorder::new(load.warmup, end)),
         load,
         given_count: Cell::new(0),
         backlog,
-        is_stopped: Cell::new(false),
-        wake: Arc::new(Notify::new()),
-        next_due: Cell::new(Duration::MAX),
     });
     let unsent_count = drive_and_watch(&run, &mut on_second, interrupt).await;
     let ended = run.now();
     on_second(run.recorder.borrow_mut().on_second(ended));
-    let was_interrupted = run.is_stopped.get();
+    let was_interrupted = run.dispatcher.is_stopped.get();
     let run = Rc::into_inner(run).expect("the tasks that shared it are gone");
     let recorder = run.recorder.into_inner();
     Outcome {
@@ -137,15 +140,15 @@ async fn drive_and_watch<T: Target>(
     let mut everything = pin!(tasks.run_until(run.clone().drive()));
     let mut interrupt = pin!(interrupt);
     let second = Duration::from_secs(1);
-    let mut ticks = interval_at(run.started + second, second);
+    let mut ticks = interval_at(run.dispatcher.started + second, second);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         tokio::select! {
             unsent_count = &mut everything => return unsent_count,
             _ = ticks.tick() => on_second(run.recorder.borrow_mut().on_second(run.now())),
-            () = &mut interrupt, if !run.is_stopped.get() => {
-                run.is_stopped.set(true);
-                run.wake.notify_one();
+            () = &mut interrupt, if !run.dispatcher.is_stopped.get() => {
+                run.dispatcher.is_stopped.set(true);
+                run.dispatcher.wake.notify_one();
             }
         }
     }
@@ -153,7 +156,7 @@ async fn drive_and_watch<T: Target>(
 
 impl<T: Target> Run<T> {
     fn now(&self) -> Duration {
-        self.started.elapsed()
+        self.dispatcher.started.elapsed()
     }
 
     /// Sends all requests. Returns the number of those that were due and not sent.
@@ -167,10 +170,14 @@ impl<T: Target> Run<T> {
                 0
             }
             Pace::Open { per_second, in_flight_max, has_pacer } => {
-                let pacer = has_pacer.then(|| Pacer::start(per_second, self.wake.clone()));
-                let unsent_count = self.clone().dispatch(per_second, in_flight_max).await;
-                drop(pacer);
-                unsent_count
+                let _pacer = has_pacer.then(|| Pacer::start(per_second, self.dispatcher.wake.clone()));
+                let schedule = Schedule::new(per_second, self.load.warmup, self.load.extent);
+                let send = |_, due, now| {
+                    let (run, request) = (self.clone(), self.begin(now));
+                    self.recorder.borrow_mut().on_due(due, now);
+                    async move { run.carry_out(request, due, now).await }
+                };
+                self.dispatcher.dispatch(schedule, in_flight_max, send).await
             }
         }
     }
@@ -185,7 +192,7 @@ impl<T: Target> Run<T> {
 
     /// Returns whether a worker may send another request, and counts it.
     fn may_send(&self, now: Duration) -> bool {
-        if self.is_stopped.get() {
+        if self.dispatcher.is_stopped.get() {
             return false;
         }
         match self.load.extent {
@@ -223,22 +230,35 @@ impl<T: Target> Run<T> {
         recorder.on_ended(Ended { kind, size_bytes, part, due, sent, ended, outcome });
         ended
     }
+}
+
+impl Dispatcher {
+    fn start() -> Rc<Dispatcher> {
+        let (in_flight, is_stopped, wake) = Default::default();
+        let (started, next_due) = (Instant::now(), Cell::new(Duration::MAX));
+        Rc::new(Dispatcher { started, in_flight, is_stopped, wake, next_due })
+    }
 
     /// Sends each request when it is due, or as soon after as `in_flight_max` allows, and waits for all of them.
     /// Returns the number of requests that it did not send.
-    async fn dispatch(self: Rc<Self>, per_second: f64, in_flight_max: usize) -> u64 {
-        let schedule = Schedule::new(per_second, self.load.warmup, self.load.extent);
+    /// `send` gets a request's number, its due time and the present time, and yields the time of its end.
+    async fn dispatch<F: Future<Output = Duration> + 'static>(
+        self: &Rc<Self>,
+        schedule: Schedule,
+        in_flight_max: usize,
+        mut send: impl FnMut(u64, Duration, Duration) -> F,
+    ) -> u64 {
         let drain_end = schedule.end.saturating_add(DRAIN_MAX);
         let mut next = 0;
         while next < schedule.count && !self.is_stopped.get() {
-            let now = self.now();
+            let now = self.started.elapsed();
             if now >= drain_end {
                 break;
             }
             let due = schedule.due(next);
-            let has_room = self.recorder.borrow().in_flight < in_flight_max;
+            let has_room = self.in_flight.get() < in_flight_max;
             if due <= now && has_room {
-                self.clone().send(due, now);
+                self.clone().spawn(send(next, due, now));
                 next += 1;
                 continue;
             }
@@ -252,22 +272,21 @@ impl<T: Target> Run<T> {
         }
         let unsent_count = if self.is_stopped.get() { 0 } else { schedule.count - next };
         self.next_due.set(Duration::ZERO);
-        while self.recorder.borrow().in_flight > 0 {
+        while self.in_flight.get() > 0 {
             // Each request wakes the dispatcher when it ends, and the client ends every request in time.
             self.wake.notified().await;
         }
         unsent_count
     }
 
-    fn send(self: Rc<Self>, due: Duration, now: Duration) {
-        let request = self.begin(now);
-        self.recorder.borrow_mut().on_due(due, now);
-        spawn_local(async move {
-            let ended = self.carry_out(request, due, now).await;
+    fn spawn(self: Rc<Self>, request: impl Future<Output = Duration> + 'static) {
+        self.in_flight.update(|count| count + 1);
+        spawn_local(request.map(move |ended| {
+            self.in_flight.update(|count| count - 1);
             if self.next_due.get() <= ended {
                 self.wake.notify_one();
             }
-        });
+        }));
     }
 }
 
@@ -284,6 +303,30 @@ impl Schedule {
     /// Returns a schedule without a warm-up.
     pub fn lasting(per_second: f64, length: Duration) -> Schedule {
         Schedule::new(per_second, Duration::ZERO, Extent::Duration(length))
+    }
+
+    /// Runs an open loop of the caller's requests. `send` gets the number of each, and its lag behind the schedule.
+    /// The first error ends the loop, and cancels the requests in flight.
+    pub async fn run<F: Future<Output = anyhow::Result<()>> + 'static>(
+        self,
+        in_flight_max: usize,
+        mut send: impl FnMut(u64, Duration) -> F,
+    ) -> anyhow::Result<()> {
+        let (dispatcher, tasks) = (Dispatcher::start(), LocalSet::new());
+        let (failed, mut errors) = mpsc::unbounded_channel::<anyhow::Error>();
+        let all = dispatcher.dispatch(self, in_flight_max, |number, due, now| {
+            let (request, failed, started) = (send(number, now - due), failed.clone(), dispatcher.started);
+            async move {
+                if let Err(error) = request.await {
+                    failed.send(error).expect("requests run only while the loop does");
+                }
+                started.elapsed()
+            }
+        });
+        tokio::select! {
+            Some(error) = errors.recv() => Err(error),
+            _ = tasks.run_until(all) => errors.try_recv().map_or(Ok(()), Err),
+        }
     }
 
     #[expect(

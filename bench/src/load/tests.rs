@@ -194,3 +194,17 @@ async fn an_interrupt_ends_a_run_early() {
         assert_eq!(outcome.unsent_count, 0);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_schedule_ends_at_the_first_error_even_of_its_last_request() {
+    for (wrong, millis) in [(3_u64, 300_u32), (9, 900)] {
+        let began = Instant::now();
+        let request = |number: u64, _| async move {
+            anyhow::ensure!(number < wrong, "{number}");
+            Ok(())
+        };
+        let error = Schedule::lasting(10.0, SECOND).run(1, request).await.unwrap_err();
+        assert_eq!(error.to_string(), wrong.to_string());
+        assert!(began.elapsed().abs_diff(millis * MILLI) <= MILLI);
+    }
+}

@@ -48,10 +48,6 @@ impl FromIterator<Duration> for Latencies {
 }
 
 impl Latencies {
-    pub fn merge(&mut self, other: &Latencies) {
-        self.0.add(&other.0).expect("both have the same bounds");
-    }
-
     pub fn record(&mut self, latency: Duration) {
         let micros = u64::try_from(latency.as_nanos().div_ceil(1_000)).unwrap_or(u64::MAX);
         self.0.saturating_record(micros.max(1));

@@ -13,16 +13,17 @@
 
 use std::{
     collections::BTreeMap,
+    future::ready,
     ops::Range,
     sync::Arc,
     time::{Duration, Instant},
 };
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use bench::Schedule;
 use bytes::Bytes;
 use clap::Args;
-use futures::{StreamExt, stream};
+use futures::{Stream, StreamExt, channel::mpsc, future::try_join_all, stream};
 use proto::{
     Message,
     kvrpcpb::{Context as RegionContext, RawGetRequest, RawPutRequest},
@@ -32,18 +33,14 @@ use proto::{
     },
 };
 use tests::{Bystander, Cluster, EncodedBatch, region_context, streamed};
-use tokio::{
-    task::JoinSet,
-    time::{interval, timeout_at},
-};
-use tonic::transport::Channel;
+use tokio::time::timeout_at;
 
 use crate::figures::{Figures, Summary};
 
-/// The interval at which a stream sends its requests, together as those of a client with many callers.
-const SEND_INTERVAL: Duration = Duration::from_millis(2);
+/// The messages per second of a stream. Each has many requests, as those of a client with many callers.
+const MESSAGE_RATE: u64 = 500;
 /// The most requests in one message: stock clients send at most 128.
-const MESSAGE_REQUESTS_MAX: u64 = 128;
+const MESSAGE_REQUESTS_MAX: usize = 128;
 const KEYS: u64 = 100_000;
 const VALUE_BYTES: usize = 256;
 
@@ -68,7 +65,7 @@ pub(crate) struct Options {
     #[arg(long)]
     gets: bool,
     /// Number of connections, with one stream each.
-    #[arg(long, default_value_t = 8)]
+    #[arg(long, default_value_t = 8, value_parser = clap::value_parser!(u64).range(1..))]
     streams: u64,
     /// Give each store a `memory_limit` of 256 MiB, and small caches and memtables.
     #[arg(long)]
@@ -80,16 +77,6 @@ struct Target {
     cluster: Cluster,
     at: usize,
     requests: Arc<[Bytes]>,
-}
-
-/// The requests of one stream.
-#[derive(Clone)]
-struct Load {
-    requests: Arc<[Bytes]>,
-    schedule: Schedule,
-    timeout: Duration,
-    /// Differs between the streams, so that they use different keys at a time.
-    seed: u64,
 }
 
 enum Verdict {
@@ -146,27 +133,60 @@ impl Target {
     async fn load(&self, rate: u64, options: &Options) -> Result<Answers> {
         let bystander = Bystander::start(&self.cluster).await?;
         let (began, cpu_before) = (Instant::now(), self.cluster.cpu_times()?.iter().sum::<Duration>());
-        let schedule =
-            Schedule::lasting(rate as f64 / options.streams as f64, Duration::from_secs(options.seconds));
-        let mut streams = JoinSet::new();
-        for seed in 0..options.streams {
-            let load = Load {
-                requests: Arc::clone(&self.requests),
-                schedule,
-                timeout: Duration::from_millis(options.timeout_ms),
-                seed,
-            };
-            streams.spawn(load.run(self.cluster.channel(self.at).await?));
-        }
-        let mut answers = Answers::default();
-        while let Some(stream) = streams.join_next().await {
-            answers.add(stream.context("a stream panicked")??);
-        }
+        let answers = self.offer(rate, options).await?;
         let cpu_after: Duration = self.cluster.cpu_times()?.iter().sum();
         let cpu = (cpu_after - cpu_before).div_duration_f64(began.elapsed());
         let (results, waits) = (answers.describe(options.seconds), bystander.stop().await?);
         println!("{rate} a second: {results}; the stores used {cpu:.2} cores; {waits}");
         Ok(answers)
+    }
+
+    /// Gives batches of requests to the streams in turn, and collects the answers. A batch is one request of the open loop.
+    async fn offer(&self, rate: u64, options: &Options) -> Result<Answers> {
+        let size = rate.div_ceil(options.streams * MESSAGE_RATE);
+        let schedule = Schedule::lasting(rate as f64 / size as f64, Duration::from_secs(options.seconds));
+        let (mut queues, mut calls) = (Vec::new(), Vec::new());
+        for _ in 0..options.streams {
+            let (queue, batches) = mpsc::unbounded::<Range<u64>>();
+            let (channel, messages) = (self.cluster.channel(self.at).await?, self.messages(batches));
+            calls.push(async move { streamed(&channel, "/tikvpb.Tikv/BatchCommands", messages).await });
+            queues.push(queue);
+        }
+        let (began, timeout) = (Instant::now(), Duration::from_millis(options.timeout_ms));
+        let send = schedule.run(usize::MAX, move |batch, _| {
+            queues.rotate_left(1);
+            // If the stream has ended, its responses say why.
+            queues[0].unbounded_send(batch * size..(batch + 1) * size).ok();
+            ready(Ok(()))
+        });
+        let collect = async {
+            let mut responses = stream::select_all(try_join_all(calls).await?);
+            let (mut answers, end) = (Answers::default(), began + schedule.end + timeout);
+            while let Ok(Some(response)) = timeout_at(end.into(), responses.next()).await {
+                let (message, elapsed) = (EncodedBatch::decode(response?)?, began.elapsed());
+                let mut numbers = message.request_ids.into_iter();
+                for equal in message.items.chunk_by(|one, other| one == other) {
+                    let verdict = Verdict::of(&equal[0]);
+                    for number in numbers.by_ref().take(equal.len()) {
+                        answers.note(schedule.due(number / size), elapsed, &verdict, timeout);
+                    }
+                }
+            }
+            answers.late_count = schedule.count * size - answers.done.0.count() - answers.busy.0.count();
+            anyhow::Ok(answers)
+        };
+        Ok(tokio::try_join!(send, collect)?.1)
+    }
+
+    /// Encodes a message only when the store accepts one, so that a backlog takes little memory.
+    fn messages(&self, batches: mpsc::UnboundedReceiver<Range<u64>>) -> impl Stream<Item = Bytes> + use<> {
+        let requests = Arc::clone(&self.requests);
+        let encode = move |request_ids: Vec<u64>| {
+            let request = |id: &u64| requests[usize::try_from(id % KEYS).unwrap_or_default()].clone();
+            let items = request_ids.iter().map(request).collect();
+            Bytes::from(EncodedBatch { items, request_ids }.encode_to_vec())
+        };
+        batches.flat_map(stream::iter).ready_chunks(MESSAGE_REQUESTS_MAX).map(encode)
     }
 }
 
@@ -185,55 +205,6 @@ fn add_means(done_rates: &BTreeMap<u64, Vec<u64>>, summary: &mut Summary) {
 
 fn key(number: u64) -> String {
     format!("key-{number:08}")
-}
-
-impl Load {
-    /// Sends each request when it is due, or as soon after as the store accepts it, and collects the answers.
-    async fn run(self, channel: Channel) -> Result<Answers> {
-        let began = Instant::now();
-        let (load, ticks) = (self.clone(), interval(SEND_INTERVAL));
-        let requests = stream::unfold((0, ticks), move |(first, mut ticks)| {
-            let load = load.clone();
-            async move {
-                loop {
-                    if first == load.schedule.count {
-                        return None;
-                    }
-                    let (now, end) = (began.elapsed(), load.schedule.count.min(first + MESSAGE_REQUESTS_MAX));
-                    let next = (first..end).find(|number| load.schedule.due(*number) > now).unwrap_or(end);
-                    if next > first {
-                        return Some((load.message(first..next), (next, ticks)));
-                    }
-                    ticks.tick().await;
-                }
-            }
-        });
-        let mut responses = streamed(&channel, "/tikvpb.Tikv/BatchCommands", requests).await?;
-        let end = began + self.schedule.end + self.timeout;
-        let mut answers = Answers::default();
-        while let Ok(Some(response)) = timeout_at(end.into(), responses.next()).await {
-            let (EncodedBatch { items, request_ids }, elapsed) =
-                (EncodedBatch::decode(response?)?, began.elapsed());
-            let mut numbers = request_ids.into_iter();
-            for equal in items.chunk_by(|one, other| one == other) {
-                let verdict = Verdict::of(&equal[0]);
-                for number in numbers.by_ref().take(equal.len()) {
-                    answers.note(self.schedule.due(number), elapsed, &verdict, self.timeout);
-                }
-            }
-        }
-        answers.late_count = self.schedule.count - answers.done.0.count() - answers.busy.0.count();
-        Ok(answers)
-    }
-
-    fn message(&self, numbers: Range<u64>) -> Bytes {
-        let request = |number: u64| {
-            let at = usize::try_from((number + self.seed * 12_345) % KEYS).unwrap_or_default();
-            self.requests[at].clone()
-        };
-        let items = numbers.clone().map(request).collect();
-        EncodedBatch { items, request_ids: numbers.collect() }.encode_to_vec().into()
-    }
 }
 
 /// Returns an encoded request for each key, in a scattered order.
@@ -282,14 +253,6 @@ impl Answers {
                 self.first_error.get_or_insert_with(|| error.clone());
             }
         }
-    }
-
-    fn add(&mut self, other: Answers) {
-        self.done.0.merge(&other.done.0);
-        self.busy.0.merge(&other.busy.0);
-        self.late_count += other.late_count;
-        self.elapsed = self.elapsed.max(other.elapsed);
-        self.first_error = self.first_error.take().or(other.first_error);
     }
 
     /// Returns the requests per second that were done in time. The stores still empty their queues after the last request,

@@ -5,20 +5,17 @@
 //! while `sheaf bench --verify` and [`tests::Load`] keep every request, and check only at the end.
 
 use std::{
+    cell::{Cell, RefCell},
     ops::Range,
-    sync::{
-        Mutex,
-        atomic::{AtomicU32, AtomicU64, Ordering::SeqCst},
-    },
+    rc::Rc,
     time::{Duration, Instant},
 };
 
 use anyhow::{Result, ensure};
-use bench::Latencies;
+use bench::{Latencies, Schedule};
 use client::{Bytes, Client, KeyRange};
 use futures::{StreamExt, TryStreamExt, stream};
 use tests::eventually;
-use tokio::time::{MissedTickBehavior, interval};
 use types::Random;
 
 use crate::testbed::first_key;
@@ -27,7 +24,7 @@ const VALUE_BYTES: usize = 1_024;
 pub(super) const PAIR_BYTES: usize = 16 + VALUE_BYTES;
 /// The size of the text from which values are cut. No compression sees that far.
 const NOISE_BYTES: usize = 4 << 20;
-const CLIENT_COUNT: u32 = 128;
+const IN_FLIGHT_MAX: u16 = 128;
 const SCAN_KEYS: usize = 10;
 /// The keys of one request that writes or reads all.
 const PAGE_KEYS: usize = 500;
@@ -37,16 +34,16 @@ pub(super) struct Load {
     client: Client,
     keys: Vec<Writes>,
     noise: Bytes,
-    latencies: Mutex<Latencies>,
-    pub(super) done_count: AtomicU64,
-    pub(super) failed_count: AtomicU64,
+    latencies: RefCell<Latencies>,
+    pub(super) done_count: Cell<u64>,
+    pub(super) failed_count: Cell<u64>,
 }
 
 /// The numbers of a key's last writes. They differ for good after a write with an unknown outcome, and then no other follows.
 #[derive(Default)]
 struct Writes {
-    begun: AtomicU32,
-    acknowledged: AtomicU32,
+    begun: Cell<u32>,
+    acknowledged: Cell<u32>,
 }
 
 impl Load {
@@ -66,24 +63,27 @@ impl Load {
     }
 
     /// Sends at most `rate` requests a second until an answer is wrong.
-    pub(super) async fn run(&self, rate: u32) -> Result<()> {
-        let client = async |seed: u32| {
-            let mut random = Random::new(seed.into());
-            let mut ticks = interval(Duration::from_secs(CLIENT_COUNT.into()) / rate);
-            ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
-            loop {
-                ticks.tick().await;
-                let (at, began) = (random.place(self.keys.len()), Instant::now());
-                let is_done = match random.below(100) {
-                    0..60 => self.write(at).await,
-                    60..98 => self.read(at..at + 1).await?,
-                    _ => self.read(at..self.keys.len().min(at + SCAN_KEYS)).await?,
-                };
-                if is_done { &self.done_count } else { &self.failed_count }.fetch_add(1, SeqCst);
-                self.latencies.lock().expect("no client panics").record(began.elapsed());
-            }
+    pub(super) async fn run(self: &Rc<Self>, rate: u32) -> Result<()> {
+        // Requests that an outage has delayed are skipped, because catching up would exceed the rate.
+        let lag_max = Duration::from_secs(IN_FLIGHT_MAX.into()) / rate;
+        let send = |number: u64, lag: Duration| {
+            let load = Rc::clone(self);
+            async move { if lag > lag_max { Ok(()) } else { load.request(Random::new(number)).await } }
         };
-        stream::iter(0..CLIENT_COUNT).map(Ok).try_for_each_concurrent(None, client).await
+        let year = Duration::from_secs(365 * 86_400);
+        Schedule::lasting(rate.into(), year).run(IN_FLIGHT_MAX.into(), send).await
+    }
+
+    async fn request(&self, mut random: Random) -> Result<()> {
+        let (at, began) = (random.place(self.keys.len()), Instant::now());
+        let is_done = match random.below(100) {
+            0..60 => self.write(at).await,
+            60..98 => self.read(at..at + 1).await?,
+            _ => self.read(at..self.keys.len().min(at + SCAN_KEYS)).await?,
+        };
+        if is_done { &self.done_count } else { &self.failed_count }.update(|count| count + 1);
+        self.latencies.borrow_mut().record(began.elapsed());
+        Ok(())
     }
 
     /// Reads every key.
@@ -97,7 +97,7 @@ impl Load {
 
     /// Returns the 99th percentile of the latencies since the last call.
     pub(super) fn take_p99(&self) -> Option<Duration> {
-        let all = std::mem::take(&mut *self.latencies.lock().expect("no client panics"));
+        let all = self.latencies.take();
         (all.count() > 0).then(|| all.quantile_of_few(0.99))
     }
 
@@ -107,28 +107,25 @@ impl Load {
     }
 
     async fn write(&self, first: usize) -> bool {
-        let begin = |at: usize| {
-            let last = self.keys[at].acknowledged.load(SeqCst);
-            self.keys[at].begun.compare_exchange(last, last + 1, SeqCst, SeqCst).ok().map(|_| (at, last + 1))
-        };
-        let Some((at, number)) = (first..self.keys.len()).chain(0..first).find_map(begin) else {
-            return false;
-        };
+        let is_free = |at: &usize| self.keys[*at].begun == self.keys[*at].acknowledged;
+        let Some(at) = (first..self.keys.len()).chain(0..first).find(is_free) else { return false };
+        let number = self.keys[at].begun.get() + 1;
+        self.keys[at].begun.set(number);
         let written = match self.value(at, number) {
             Some(value) => self.client.put(self.key(at), value).await,
             None => self.client.delete(self.key(at)).await,
         };
         match &written {
-            Ok(()) => self.keys[at].acknowledged.store(number, SeqCst),
+            Ok(()) => self.keys[at].acknowledged.set(number),
             Err(error) if error.is_undetermined() => {}
-            Err(_) => self.keys[at].begun.store(number - 1, SeqCst),
+            Err(_) => self.keys[at].begun.set(number - 1),
         }
         written.is_ok()
     }
 
     /// Returns whether there was an answer, and fails if it is wrong.
     async fn read(&self, places: Range<usize>) -> Result<bool> {
-        let least: Vec<_> = self.keys[places.clone()].iter().map(|it| it.acknowledged.load(SeqCst)).collect();
+        let least: Vec<_> = self.keys[places.clone()].iter().map(|it| it.acknowledged.get()).collect();
         let first = self.key(places.start);
         let answer = if places.len() == 1 {
             self.client
@@ -141,7 +138,7 @@ impl Load {
         };
         let Ok(mut pairs) = answer.map(|pairs| pairs.into_iter().peekable()) else { return Ok(false) };
         for (at, least) in places.zip(least) {
-            let (key, most) = (self.key(at), self.keys[at].begun.load(SeqCst));
+            let (key, most) = (self.key(at), self.keys[at].begun.get());
             let found = pairs.next_if(|(own, _)| *own == key).map(|(_, value)| value);
             let is_right = (least..=most).any(|number| self.value(at, number) == found);
             ensure!(is_right, "key {key} should show one of its writes {least} to {most}, and has {found:?}");

@@ -7,7 +7,7 @@ mod record;
 use std::{
     fs,
     path::PathBuf,
-    sync::atomic::Ordering::SeqCst,
+    rc::Rc,
     time::{Duration, Instant},
 };
 
@@ -76,7 +76,7 @@ pub(crate) struct Options {
 struct Soak<'a> {
     options: &'a Options,
     cluster: Cluster,
-    load: &'a Load,
+    load: &'a Rc<Load>,
     began: Instant,
     points: Vec<Point>,
     down: Option<usize>,
@@ -104,7 +104,7 @@ pub(crate) async fn measure(options: &Options) -> Result<()> {
         .split_at(&Vec::from_iter((1..options.regions).map(|part| first_key(part, options.regions))))
         .await?;
     await_balance(&cluster, options).await?;
-    let load = &Load::fill(cluster.client().await?, options.keys).await?;
+    let load = &Rc::new(Load::fill(cluster.client().await?, options.keys).await?);
     // The first region is due after half of this time.
     cluster.sheaf(&format!("setting set scrub_every {}s --yes", options.minutes * 30), 0).await?;
 
@@ -186,8 +186,7 @@ impl Soak<'_> {
     }
 
     async fn note(&mut self, is_loaded: bool) -> Result<()> {
-        let (minute, answers) =
-            (self.began.elapsed().as_secs_f64() / 60.0, self.load.done_count.load(SeqCst));
+        let (minute, answers) = (self.began.elapsed().as_secs_f64() / 60.0, self.load.done_count.get());
         let seconds = 60.0 * (minute - self.points.last().map_or(0.0, |last| last.minute));
         let new_count = answers - std::mem::replace(&mut self.counts.answers, answers);
         let mut point = Point {
@@ -284,7 +283,7 @@ impl Soak<'_> {
         );
         let whole = [
             counts.answers as f64,
-            self.load.failed_count.load(SeqCst) as f64,
+            self.load.failed_count.get() as f64,
             counts.kills as f64,
             counts.moves as f64,
             counts.backups as f64,
@@ -303,7 +302,7 @@ impl Soak<'_> {
         let mut summary = json!({
             "options": self.options,
             "counts": self.counts,
-            "failed": self.load.failed_count.load(SeqCst),
+            "failed": self.load.failed_count.get(),
             "scrubbed_bytes": scrubbed_bytes,
             "peak_memory_bytes": peak.memory_bytes,
             "peak_open_files": peak.open_files,
