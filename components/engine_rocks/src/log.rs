@@ -24,7 +24,7 @@ use types::{Chain, Entry, Index, LogPosition, RegionId};
 
 use crate::{
     Options,
-    codec::{self, ENTRY, IDENT, LIFECYCLE, LOCAL, RAFT_STATE},
+    codec::{self, IDENT, LIFECYCLE, LOCAL, RAFT_STATE},
     error::{self, Health},
     files::{self, Files, LogFile},
     folder::{self, FolderLock},
@@ -212,9 +212,7 @@ impl RocksLog {
 
     /// Returns an iterator over a region's entry rows.
     fn entries_from(&self, region: RegionId, first_index: Index, last_index: Index) -> Rows<'_> {
-        let mut options = ReadOptions::default();
-        options.set_iterate_lower_bound(codec::entry_key(region, first_index));
-        options.set_iterate_upper_bound(codec::behind_entry_key(region, last_index));
+        let mut options = entry_bounds(region, first_index, last_index);
         // Entries are read once, by a slow follower or at the start, and should not displace other data from the cache.
         options.fill_cache(false);
         self.db.rows(options)
@@ -331,13 +329,13 @@ impl LogEngine for RocksLog {
 
     fn last_positions(&self, regions: &[RegionId]) -> Result<Vec<Option<LogPosition>>> {
         self.health.check()?;
-        // All searches share one iterator, because creating one costs more than a search.
-        let mut rows = self.rows_of(ENTRY);
         let mut positions = Vec::with_capacity(regions.len());
         for region in regions {
-            rows.seek_for_prev(&codec::behind_entry_key(*region, Index(u64::MAX)));
-            let last = rows.item().filter(|(key, _)| key[1..9] == region.0.to_be_bytes());
-            let last = last.map(|(key, value)| codec::decode_entry(*region, key, value)).transpose()?;
+            // Without bounds of its own, the search in an empty log would pass the tombstones of all the logs before it.
+            let mut rows = self.db.rows(entry_bounds(*region, Index(0), Index(u64::MAX)));
+            rows.seek_to_last();
+            let last =
+                rows.item().map(|(key, value)| codec::decode_entry(*region, key, value)).transpose()?;
             positions.push(last.map(|entry| entry.position()));
             rows.status().map_err(|failure| of_region(*region, error::of(DiskAction::Read, failure)))?;
         }
@@ -382,6 +380,13 @@ impl LogEngine for RocksLog {
     fn room_bytes(&self) -> u64 {
         files::memtable_bytes(&self.db) + self.files.compaction_room_bytes(&self.db)
     }
+}
+
+fn entry_bounds(region: RegionId, first_index: Index, last_index: Index) -> ReadOptions {
+    let mut options = ReadOptions::default();
+    options.set_iterate_lower_bound(codec::entry_key(region, first_index));
+    options.set_iterate_upper_bound(codec::behind_entry_key(region, last_index));
+    options
 }
 
 /// Adds all rows that a write changes, except for those that it clears. Returns the bytes of the entries' rows.
@@ -432,5 +437,30 @@ fn of_region(region: RegionId, error: Error) -> Error {
         | Error::TooManyFiles { .. }
         | Error::Poisoned
         | Error::WouldWait) => other,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rocksdb::statistics::Ticker;
+
+    use super::*;
+
+    #[test]
+    fn the_search_for_the_ends_of_empty_logs_passes_each_tombstone_once() {
+        let folder = tempfile::tempdir().unwrap();
+        let log = RocksLog::open(folder.path(), &Options::default()).unwrap();
+        let regions = Vec::from_iter((1..=500).map(RegionId));
+        let truncate = |id: &RegionId| LogWrite {
+            region_id: *id,
+            truncate_from: Index(1),
+            truncate_to: Some(Index(4)),
+            ..LogWrite::default()
+        };
+        log.write(&LogBatch { writes: regions.iter().map(truncate).collect(), ..LogBatch::default() }, false)
+            .unwrap();
+
+        assert_eq!(log.last_positions(&regions).unwrap(), [None; 500]);
+        assert_eq!(log.files.ticker(Ticker::NumberIterSkip), 500 * 4);
     }
 }

@@ -87,8 +87,12 @@ impl Files {
     /// Returns the bytes of the flushes and compactions since the database opened.
     pub(crate) fn written(&self) -> Written {
         let [flush_bytes, compaction_bytes] =
-            [Ticker::FlushWriteBytes, Ticker::CompactWriteBytes].map(|it| self.options.get_ticker_count(it));
+            [Ticker::FlushWriteBytes, Ticker::CompactWriteBytes].map(|it| self.ticker(it));
         Written { flush_bytes, compaction_bytes, ..Written::default() }
+    }
+
+    pub(crate) fn ticker(&self, ticker: Ticker) -> u64 {
+        self.options.get_ticker_count(ticker)
     }
 
     /// Notes that all writes up to this sequence number are durable.

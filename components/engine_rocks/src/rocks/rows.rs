@@ -45,11 +45,6 @@ impl<'a> Rows<'a> {
     }
 
     #[track_caller]
-    pub(crate) fn seek_for_prev(&mut self, key: &[u8]) {
-        self.make_move(|raw| raw.seek_for_prev(key));
-    }
-
-    #[track_caller]
     pub(crate) fn step_forward(&mut self) {
         self.make_move(DBRawIterator::next);
     }
