@@ -335,6 +335,7 @@ impl RaftGroup {
     }
 
     /// Returns the bytes of uncommitted entries that this leader has appended, or zero if this peer does not lead.
+    /// Entries that a stalled leader has dropped with [`RaftGroup::release_uncommitted`] do not count.
     #[must_use]
     pub fn uncommitted_bytes(&self) -> usize {
         match &self.role {

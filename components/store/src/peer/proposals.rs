@@ -219,6 +219,7 @@ impl Peer {
     ///
     /// The writes also wait while a merge has frozen the region, and while this peer hands over the leadership. The next
     /// leader takes them, or this one if the transfer fails. The answer "busy" would instead reach the users of the clients.
+    /// But a leader that has stalled while memory is short refuses them in any case, to release their memory.
     pub(crate) fn propose_waiting(&mut self, now: actor::Now, shared: &Shared, counts: &mut ProposedCounts) {
         let Some(Requests { proposals, .. }) = self.requests.as_deref_mut() else { return };
         let queue = &mut proposals.waiting;
