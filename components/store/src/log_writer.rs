@@ -8,14 +8,14 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use actor::{Clock, Now, Worker};
 use engine::{LogBatch, LogEngine};
-use types::{Instant, RegionId};
+use types::{Instant, RegionId, batch::append};
 
 use crate::{
     damage::Damage,
     disk::version::ActiveVersion,
     health::state::{own::OwnHealth, witness::Witnesses},
     mail::{LogTask, RaftMail},
-    outbox::{Outbox, append},
+    outbox::Outbox,
     ports::Transport,
     router::Router,
     shared::{Shared, parts},

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use raft::MessageBody;
-use types::StoreId;
+use types::{StoreId, batch::append};
 
 use crate::{
     message::{Lane, RaftEnvelope, StoreMessage, SyncMark},
@@ -19,6 +19,7 @@ pub(crate) struct Outbox {
 }
 
 impl Outbox {
+    #[inline]
     pub(crate) fn push(&mut self, to: StoreId, lane: Lane, message: StoreMessage) {
         self.batch(to, lane).push(message);
     }
@@ -31,7 +32,7 @@ impl Outbox {
     #[inline]
     pub(crate) fn push_raft(&mut self, envelope: RaftEnvelope) {
         let lane = lane_of(&envelope.message.body);
-        self.batch(envelope.to.store_id, lane).push(StoreMessage::Raft(envelope));
+        self.push(envelope.to.store_id, lane, StoreMessage::Raft(envelope));
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -74,15 +75,6 @@ impl Outbox {
             metrics::counter!(telemetry::names::RAFT_MESSAGES_SENT).increment(raft_count as u64);
             transport.send(to, lane, messages);
         }
-    }
-}
-
-/// Appends items, without a copy if they are the first.
-pub(crate) fn append<T>(items: &mut Vec<T>, mut more: Vec<T>) {
-    if items.is_empty() {
-        *items = more;
-    } else {
-        items.append(&mut more);
     }
 }
 

@@ -87,11 +87,7 @@ impl LaneQueue {
                 state.bytes += bytes;
                 true
             });
-            if state.messages.is_empty() {
-                state.messages = messages;
-            } else {
-                state.messages.append(&mut messages);
-            }
+            types::batch::append(&mut state.messages, messages);
             self.metrics.queue_bytes.set(state.bytes as f64);
         }
         if dropped > 0 {

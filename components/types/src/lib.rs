@@ -9,6 +9,7 @@
 mod access;
 mod backup;
 mod balancing;
+pub mod batch;
 mod chain;
 mod command;
 mod configuration;
