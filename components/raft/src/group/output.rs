@@ -6,7 +6,7 @@ use super::{
     RaftGroup,
     state::{InFlightReady, Queues, Retry, RoleState},
 };
-use crate::{LogReader, Message, Ready, RoleChange, limits::READ_RETRY, progress::ProgressState};
+use crate::{LogReader, Ready, RoleChange, limits::READ_RETRY, progress::ProgressState};
 
 impl RaftGroup {
     /// Returns whether [`RaftGroup::ready`] has any output.
@@ -29,24 +29,24 @@ impl RaftGroup {
     /// Returns all work that follows from the inputs since the last call. See [`Ready`] for the order in which to do
     /// it.
     pub fn ready(&mut self, now: Instant, log: &mut dyn LogReader) -> Ready {
+        let mut ready = Ready::default();
+        self.ready_into(now, log, &mut ready);
+        ready
+    }
+
+    /// Overwrites `ready` with the result of [`RaftGroup::ready`], and reuses the memory of its `messages`. One `Ready` can
+    /// serve all groups of a caller.
+    pub fn ready_into(&mut self, now: Instant, log: &mut dyn LogReader, ready: &mut Ready) {
         self.retry = Retry::default();
         self.resume_parked(now, log);
-        self.replicate(now, log);
-        let queues = self.outbox.take();
-        let mut ready = Ready {
-            snapshot: queues.snapshot,
-            entries: self.log.take_unoffered(),
-            messages: queues.messages,
-            reads: queues.reads,
-            snapshot_wanted: queues.snapshot_wanted,
-            memory_lost: queues.memory_lost,
-            diverged_from: queues.diverged_from,
-            contradicted_by: queues.contradicted_by,
-            ..Ready::default()
-        };
+        let mut messages = std::mem::take(&mut ready.messages);
+        messages.clear();
+        self.replicate(now, log, &mut messages);
+        *ready = Ready { entries: self.log.take_unoffered(), messages, ..Ready::default() };
+        self.outbox.move_into(ready);
         let has_role_changed = self.has_role_changed();
-        self.fill_hard_state(&mut ready);
-        self.fill_number(now, &mut ready, queues.messages_after_persist);
+        self.fill_hard_state(ready);
+        self.fill_number(now, ready);
         ready.committed = self.take_committed(now, log);
         if has_role_changed {
             let change = self.role_change();
@@ -54,7 +54,6 @@ impl RaftGroup {
             ready.role_change = Some(change);
         }
         self.drop_entries();
-        ready
     }
 
     /// Adds the hard state if the term or the vote has changed. A new commit index alone causes no write, since it is
@@ -70,16 +69,15 @@ impl RaftGroup {
     }
 
     /// Numbers the Ready if it holds something to persist, or messages that wait for an earlier Ready to be durable.
-    fn fill_number(&mut self, now: Instant, ready: &mut Ready, mut after: Vec<Message>) {
+    fn fill_number(&mut self, now: Instant, ready: &mut Ready) {
         let is_written = ready.snapshot.is_some() || !ready.entries.is_empty() || ready.hard_state.is_some();
         if !is_written && self.persistence.in_flight.is_empty() {
-            ready.messages.append(&mut after);
+            ready.messages.append(&mut ready.messages_after_persist);
             return;
         }
-        if !is_written && after.is_empty() {
+        if !is_written && ready.messages_after_persist.is_empty() {
             return;
         }
-        ready.messages_after_persist = after;
         self.persistence.number += 1;
         ready.number = self.persistence.number;
         self.persistence.in_flight.push(InFlightReady {

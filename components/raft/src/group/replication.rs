@@ -122,7 +122,12 @@ impl RaftGroup {
     }
 
     /// Makes the messages that peers need now, in order of their ids.
-    pub(super) fn replicate(&mut self, now: Instant, reader: &mut dyn LogReader) {
+    pub(super) fn replicate(
+        &mut self,
+        now: Instant,
+        reader: &mut dyn LogReader,
+        messages: &mut Vec<Message>,
+    ) {
         self.begin_read_attempt();
         self.update_rest(now);
         let offers_sleep = self.offers_sleep();
@@ -136,6 +141,7 @@ impl RaftGroup {
             log: &self.log,
             reader,
             outbox: &mut self.outbox,
+            messages,
             echo,
             offers_sleep,
             now,
@@ -210,6 +216,7 @@ struct Sender<'a> {
     log: &'a Log,
     reader: &'a mut dyn LogReader,
     outbox: &'a mut Outbox,
+    messages: &'a mut Vec<Message>,
     echo: Echo,
     offers_sleep: bool,
     now: Instant,
@@ -298,6 +305,6 @@ impl Sender<'_> {
     }
 
     fn push(&mut self, to: PeerId, body: MessageBody) {
-        self.outbox.queues().messages.push(Message { from: self.options.id, to, term: self.term, body });
+        self.messages.push(Message { from: self.options.id, to, term: self.term, body });
     }
 }

@@ -5,7 +5,7 @@ use std::{collections::VecDeque, num::NonZeroU64, time::Duration};
 use types::{Configuration, HardState, Index, Instant, PeerId, Random, Term};
 
 use crate::{
-    Echo, Fortification, Message, OwnOptions, PROMISE, ReadState, Role, SleepContract, SnapshotMeta,
+    Echo, Fortification, Message, OwnOptions, PROMISE, ReadState, Ready, Role, SleepContract, SnapshotMeta,
     limits::SUSPICION_DELAY_MAX, progress::Progress, quorum,
 };
 
@@ -434,13 +434,22 @@ impl Outbox {
         self.queues.as_deref()
     }
 
-    /// Takes everything except the parked messages.
-    pub(super) fn take(&mut self) -> Queues {
-        let mut taken = self.queues.take().map_or_else(Queues::default, |queues| *queues);
-        if !taken.parked.is_empty() {
-            self.queues().parked = std::mem::take(&mut taken.parked);
+    /// Moves everything except the parked messages into `ready`. The queued messages are older than those in it.
+    pub(super) fn move_into(&mut self, ready: &mut Ready) {
+        let Some(queues) = self.queues.take() else { return };
+        if !queues.messages.is_empty() {
+            ready.messages.splice(..0, queues.messages);
         }
-        taken
+        ready.messages_after_persist = queues.messages_after_persist;
+        ready.snapshot = queues.snapshot;
+        ready.reads = queues.reads;
+        ready.snapshot_wanted = queues.snapshot_wanted;
+        ready.memory_lost = queues.memory_lost;
+        ready.diverged_from = queues.diverged_from;
+        ready.contradicted_by = queues.contradicted_by;
+        if !queues.parked.is_empty() {
+            self.queues().parked = queues.parked;
+        }
     }
 
     /// Takes the parked messages.

@@ -78,12 +78,13 @@ impl EngineLog<'_> {
 }
 
 impl Peer {
-    /// Adds to `out` the messages, writes and committed entries of this peer.
+    /// Adds to `out` the messages, writes and committed entries of this peer. `ready` only lends its memory.
     pub(crate) fn collect_ready(
         &mut self,
         now: Now,
         shared: &Shared,
         others: &OtherStores,
+        ready: &mut Ready,
         out: &mut RoundOutput,
     ) {
         for count in 0.. {
@@ -94,11 +95,11 @@ impl Peer {
                 break;
             }
             let mut log = EngineLog { shared, region_id: self.region_id, failure: None };
-            let mut ready = self.group.ready(now.monotonic, &mut log);
+            self.group.ready_into(now.monotonic, &mut log, ready);
             if let Some(failure) = log.failure {
                 Isolator::new(shared).on_unreadable_log(self.region_id, &failure);
             }
-            self.on_ready(now.monotonic, shared, others, &mut ready, out);
+            self.on_ready(now.monotonic, shared, others, ready, out);
         }
         self.group.release_entries(shared.ledger.is_tight());
         operation::advance(self, now.monotonic, shared, out);

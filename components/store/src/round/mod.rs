@@ -412,13 +412,14 @@ impl RaftWorker {
         self.compat.step(now.monotonic, &mut self.support.digests, event);
         self.out.expect(touched.len());
         let mut proposed = ProposedCounts::default();
+        let mut ready = raft::Ready::default();
         for region_id in touched {
             let Some(peer) = self.peers.get_mut(region_id) else { continue };
             self.compat.step(now.monotonic, &mut self.support.digests, Event::Visiting(peer));
             if !self.held.keeps(now.monotonic, peer) {
                 peer.propose_waiting(now, &self.shared, &mut proposed);
             }
-            peer.collect_ready(now, &self.shared, &self.others, &mut self.out);
+            peer.collect_ready(now, &self.shared, &self.others, &mut ready, &mut self.out);
             peer.note_log(&mut self.with_log);
             let event = Event::Visited(peer, &self.others, &self.shared);
             self.compat.step(now.monotonic, &mut self.support.digests, event);

@@ -61,6 +61,7 @@ const _: () = {
     let _: fn(&mut RaftGroup, Instant) = RaftGroup::quorum_lost;
     let _: fn(&mut RaftGroup, Instant, u64) = RaftGroup::read_index;
     let _: fn(&mut RaftGroup, Instant, &mut dyn LogReader) -> Ready = RaftGroup::ready;
+    let _: fn(&mut RaftGroup, Instant, &mut dyn LogReader, &mut Ready) = RaftGroup::ready_into;
     let _: fn(&mut RaftGroup, PeerId, Term) -> bool = RaftGroup::reassure;
     let _: fn(&RaftGroup) -> u64 = RaftGroup::rejected_count;
     let _: fn(&mut RaftGroup, Instant, Term) = RaftGroup::release;
