@@ -74,3 +74,7 @@ pub(crate) const SUSPICION_DELAY_MAX: Duration = Duration::from_millis(50);
 
 /// Failed campaigns in a row from which the next one may be postponed. They take longer than a promise lasts.
 pub(crate) const FAILED_ROUNDS_BEFORE_POSTPONING: u32 = 5;
+
+/// The largest capacity, in items, that an empty buffer keeps until [`crate::RaftGroup::shrink`]. It is that of a new vector, so
+/// single writes allocate none, and a burst leaves nothing behind.
+pub(crate) const KEPT_ITEMS_MAX: usize = 4;

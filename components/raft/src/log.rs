@@ -15,7 +15,7 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 use types::{Chain, Entry, EntryKind, Index, LogPosition, Term};
 
-use crate::{LogReader, NotInMemory};
+use crate::{LogReader, NotInMemory, limits::KEPT_ITEMS_MAX};
 
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Log {
@@ -236,8 +236,7 @@ impl Log {
                 self.base = entry.position();
             }
         }
-        if self.entries.is_empty() && self.entries.capacity() > 0 {
-            // An idle group holds no buffer.
+        if self.entries.is_empty() && self.entries.capacity() > KEPT_ITEMS_MAX {
             self.entries = VecDeque::new();
         }
     }

@@ -130,6 +130,7 @@ impl RaftGroup {
     /// Releases unused capacity: most groups sleep most of the time.
     pub fn shrink(&mut self) {
         self.log.shrink();
+        self.persistence.in_flight.shrink_to_fit();
         self.configurations.shrink();
         if let RoleState::Leader(leader) = &mut self.role {
             leader.progress.iter_mut().for_each(Progress::shrink);

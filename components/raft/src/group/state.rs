@@ -265,9 +265,9 @@ impl Persistence {
         }
     }
 
-    /// Releases the buffer if it is empty, so that an idle group holds none.
+    /// Releases the buffer if it is empty, and a burst has enlarged it.
     pub(super) fn drop_empty(&mut self) {
-        if self.in_flight.is_empty() {
+        if self.in_flight.is_empty() && self.in_flight.capacity() > crate::limits::KEPT_ITEMS_MAX {
             self.in_flight = Vec::new();
         }
     }
