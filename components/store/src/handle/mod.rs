@@ -174,7 +174,7 @@ impl Store {
 
     /// Takes a batch of messages from another store. Those that name a third store as their sender are refused, and so
     /// is everything from a store that was declared lost.
-    pub fn receive(&self, from: StoreId, messages: Vec<StoreMessage>) {
+    pub fn receive(&self, from: StoreId, mut messages: Vec<StoreMessage>) {
         let now = self.inner.clock.monotonic();
         if self.inner.fence.note(now, from) {
             let refused = metrics::counter!(telemetry::names::RAFT_MESSAGES_REFUSED, "reason" => "lost");
@@ -182,18 +182,20 @@ impl Store {
         }
         let router = &self.inner.router;
         let part = self.inner.witnesses.hear(now, from, &messages, &*self.inner.log, &self.inner.damage);
-        let mut envelopes = Vec::with_capacity(messages.len());
-        for message in messages {
+        let is_for_peer = |message: &mut StoreMessage| {
+            message.sender() == Some(from)
+                && part.allows(message)
+                && message.envelope_mut().is_some_and(|envelope| self.take_in(envelope))
+        };
+        for message in messages.extract_if(.., |message| !is_for_peer(message)) {
             if message.sender().is_some_and(|sender| sender != from) {
                 metrics::counter!(telemetry::names::RAFT_MESSAGES_REFUSED, "reason" => "sender").increment(1);
                 continue;
             }
             match message {
                 ref message if !part.allows(message) => {}
-                StoreMessage::Raft(envelope) => {
-                    envelopes.push(envelope);
-                    envelopes.pop_if(|envelope| !self.take_in(envelope));
-                }
+                // `take_in` has refused it.
+                StoreMessage::Raft(_) => {}
                 StoreMessage::Heartbeat(heartbeat) => {
                     router.liveness.send(LivenessMail::Heartbeat { from, heartbeat })
                 }
@@ -216,7 +218,12 @@ impl Store {
                 StoreMessage::Placement(message) => self.inner.placement.receive(from, message),
             }
         }
-        for (at, group) in Router::by_worker(router.raft.len(), envelopes, |envelope| envelope.region_id) {
+        // The ledger does not count spare capacity, so little of it may wait in a mailbox.
+        if messages.len() < messages.capacity() / 4 {
+            messages.shrink_to_fit();
+        }
+        let region_of = |it: &StoreMessage| it.envelope().expect("only Raft messages are left").region_id;
+        for (at, group) in Router::by_worker(router.raft.len(), messages, region_of) {
             if !group.is_empty() {
                 router.raft[at].send_or_run(group.len(), RaftMail::Messages(group));
             }

@@ -24,7 +24,7 @@ impl Support {
         &mut self,
         now: Instant,
         peer: &mut impl LeasePeer,
-        envelope: RaftEnvelope,
+        envelope: &mut RaftEnvelope,
         others: &OtherStores,
     ) {
         let (from, term, epoch) = (envelope.from, envelope.message.term, envelope.support_epoch);

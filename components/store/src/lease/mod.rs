@@ -70,7 +70,7 @@ pub(crate) trait LeasePeer: Driven + Members {
     fn fortify_state_mut(&mut self) -> &mut FortifyState;
     fn idle_state(&mut self) -> &mut IdleState;
     /// Takes a message. Returns whether the Raft group has got it.
-    fn receive(&mut self, now: Instant, envelope: RaftEnvelope) -> bool;
+    fn receive(&mut self, now: Instant, envelope: &mut RaftEnvelope) -> bool;
     /// Sends heartbeats while an operation has to know which followers answer.
     fn probe_for_operations(&mut self, now: Instant);
     fn has_requests(&self) -> bool;

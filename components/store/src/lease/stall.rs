@@ -20,7 +20,7 @@ use crate::{
     health::state::other_stores::OtherStores,
     limits::{STALL_BEHIND_BACKLOG_MAX, STALL_TIMEOUTS},
     mail::{LivenessMail, SnapshotMail},
-    message::RaftEnvelope,
+    message::{RaftEnvelope, StoreMessage},
     replica::{PeerMap, Scope},
     shared::Shared,
 };
@@ -93,14 +93,14 @@ pub(crate) fn note_acknowledgements(
     peers: &PeerMap<impl LeasePeer>,
     shared: &Shared,
     now: Instant,
-    envelopes: &[RaftEnvelope],
+    messages: &[StoreMessage],
 ) {
     let is_news = |it: &&RaftEnvelope| {
         let MessageBody::AppendAccepted { match_index, .. } = it.message.body else { return false };
         let known = peers.get(&it.region_id).and_then(|peer| peer.group().match_index(it.from.id));
         known.is_some_and(|known| known < match_index)
     };
-    if let Some(envelope) = envelopes.iter().find(is_news) {
+    if let Some(envelope) = messages.iter().filter_map(StoreMessage::envelope).find(is_news) {
         note_receiving(shared, now, envelope.from.store_id);
     }
 }

@@ -11,7 +11,7 @@ use crate::{
         fitness::{LeaderPreference, Unfitness},
         other::OtherHealth,
     },
-    message::{Follower, RaftEnvelope, ReleaseStep, SleepMessage},
+    message::{Follower, ReleaseStep, SleepMessage, StoreMessage},
     request::{Admitted, PendingRead, admin::Compaction},
 };
 
@@ -21,8 +21,8 @@ pub(crate) enum RaftMail {
     Propose(Vec<Admitted>),
     /// The answer of placement for the writes that wait for a timestamp.
     Timestamp(Option<u64>),
-    /// Messages from other stores, for any of the worker's regions.
-    Messages(Vec<RaftEnvelope>),
+    /// Raft messages from another store, for any of the worker's regions. Unwrapping them would copy each one.
+    Messages(Vec<StoreMessage>),
     /// Log batches are durable: the newest Ready of each region in them.
     Persisted(Vec<(RegionId, u64)>),
     /// The lifecycle records with these sequences are durable.

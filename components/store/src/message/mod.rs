@@ -61,6 +61,17 @@ pub struct RaftEnvelope {
 }
 
 impl RaftEnvelope {
+    /// Returns the message, and leaves it here without its entries. An envelope is too large to be passed by value.
+    pub(crate) fn take_message(&mut self) -> raft::Message {
+        let body =
+            if let raft::MessageBody::Append { prev, ref mut entries, commit, echo } = self.message.body {
+                raft::MessageBody::Append { prev, entries: std::mem::take(entries), commit, echo }
+            } else {
+                self.message.body.clone()
+            };
+        raft::Message { body, ..self.message }
+    }
+
     pub(crate) fn is_pre_vote(&self) -> bool {
         matches!(self.message.body, raft::MessageBody::VoteRequest { is_pre_vote: true, .. })
     }
@@ -139,6 +150,14 @@ pub struct PlacementMessage {
 }
 
 impl StoreMessage {
+    pub(crate) fn envelope(&self) -> Option<&RaftEnvelope> {
+        if let StoreMessage::Raft(envelope) = self { Some(envelope) } else { None }
+    }
+
+    pub(crate) fn envelope_mut(&mut self) -> Option<&mut RaftEnvelope> {
+        if let StoreMessage::Raft(envelope) = self { Some(envelope) } else { None }
+    }
+
     /// Returns the store that the message itself names as its sender, if it names one.
     pub(crate) fn sender(&self) -> Option<StoreId> {
         match self {

@@ -24,7 +24,7 @@ impl LeasePeer for Peer {
         &mut self.idle
     }
 
-    fn receive(&mut self, now: Instant, envelope: RaftEnvelope) -> bool {
+    fn receive(&mut self, now: Instant, envelope: &mut RaftEnvelope) -> bool {
         self.on_message(now, envelope)
     }
 

@@ -208,7 +208,7 @@ impl Peer {
     }
 
     /// Takes a message from another store's peer. Returns whether the Raft group has got it.
-    pub(crate) fn on_message(&mut self, now: Instant, envelope: RaftEnvelope) -> bool {
+    pub(crate) fn on_message(&mut self, now: Instant, envelope: &mut RaftEnvelope) -> bool {
         if envelope.to.id != self.me.id {
             tracing::debug!(to = envelope.to.id.0, "drop a message for another replica of this store");
             // A sender that wants to have another peer here may know that this one was removed.
@@ -230,7 +230,7 @@ impl Peer {
             Some(_) => {}
             None if self.believes(now, envelope.from.store_id) => self.note_sender(envelope.from),
             None => {
-                self.refuse_stranger(now, &envelope);
+                self.refuse_stranger(now, envelope);
                 return false;
             }
         }
@@ -240,8 +240,8 @@ impl Peer {
             self.answered = [kept, &[envelope.from.id]].concat().into();
         }
         self.note_empty_peer(&envelope.message);
-        if let (None, Some(range)) = (&self.region, envelope.range) {
-            self.hints.get_or_insert_default().range = Some(range);
+        if let (None, Some(range)) = (&self.region, &envelope.range) {
+            self.hints.get_or_insert_default().range = Some(range.clone());
         }
         if matches!(envelope.message.body, MessageBody::Snapshot { .. }) {
             // Only this store's own snapshot worker may say that a snapshot is here.
@@ -250,7 +250,7 @@ impl Peer {
         self.replicated_index = self.replicated_index.max(envelope.replicated_index);
         self.note_contact(now, &envelope.message);
         self.note_quarantine(envelope.from.id, envelope.is_quarantined);
-        self.group.step(now, envelope.message);
+        self.group.step(now, envelope.take_message());
         true
     }
 

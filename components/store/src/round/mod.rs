@@ -34,7 +34,7 @@ use crate::{
     lease::{self, LeaseClock, Support},
     limits::TERM_WARNING_INTERVAL,
     mail::{AppliedNotice, LivenessMail, LogTask, RaftMail},
-    message::{RaftEnvelope, SleepMessage},
+    message::{RaftEnvelope, SleepMessage, StoreMessage},
     operation::{self, Context, Lifecycle},
     peer::{Peer, ProposedCounts},
     ports::{LeadChanges, Transport},
@@ -191,10 +191,12 @@ impl RaftWorker {
                 admitted.into_iter().for_each(|admitted| self.on_proposal(admitted));
             }
             RaftMail::Timestamp(timestamp) => self.on_timestamp(timestamp),
-            RaftMail::Messages(envelopes) => {
-                metrics::counter!(names::RAFT_MESSAGES_RECEIVED).increment(envelopes.len() as u64);
-                lease::note_acknowledgements(&self.peers, &self.shared, now.monotonic, &envelopes);
-                envelopes.into_iter().for_each(|envelope| self.on_message(now.monotonic, envelope));
+            RaftMail::Messages(mut messages) => {
+                metrics::counter!(names::RAFT_MESSAGES_RECEIVED).increment(messages.len() as u64);
+                lease::note_acknowledgements(&self.peers, &self.shared, now.monotonic, &messages);
+                for envelope in messages.iter_mut().filter_map(StoreMessage::envelope_mut) {
+                    self.on_message(now.monotonic, envelope);
+                }
             }
             RaftMail::Persisted(persisted) => {
                 for (region_id, number) in persisted {
@@ -274,7 +276,7 @@ impl RaftWorker {
         peer.touch(&mut self.touched);
     }
 
-    fn on_message(&mut self, now: Instant, envelope: RaftEnvelope) {
+    fn on_message(&mut self, now: Instant, envelope: &mut RaftEnvelope) {
         let region_id = envelope.region_id;
         if self.space == Space::Out
             && region_id != RegionId::PLACEMENT
@@ -286,7 +288,7 @@ impl RaftWorker {
         }
         let mut found = self.peers.get_mut(&region_id);
         if found.is_none() {
-            found = if operation::create_peer(&mut self.host(), now, &envelope) {
+            found = if operation::create_peer(&mut self.host(), now, envelope) {
                 self.peers.get_mut(&region_id)
             } else {
                 None
@@ -298,7 +300,7 @@ impl RaftWorker {
         if peer.is_silenced(&self.shared) && envelope.to.id == peer.me().id {
             return;
         }
-        if peer.is_premature(&self.others, &envelope) {
+        if peer.is_premature(&self.others, envelope) {
             return metrics::counter!(names::RAFT_MESSAGES_REFUSED, "reason" => "asleep").increment(1);
         }
         let (from, term, refused_count) =
