@@ -119,13 +119,22 @@ impl FrameMaker {
     fn collect(&mut self) -> Vec<wire::StoreMessage> {
         let (mut messages, mut batch, mut count) = (Vec::new(), codec::Batch::default(), 0);
         let (mut bytes, mut dropped_bytes, mut own_bytes) = (0, 0, 0);
-        while let Some(message) = self.pending.front() {
+        // Messages in the batch are dropped in place, because taking one out copies it.
+        let mut batched_count = 0;
+        while let Some(message) = self.pending.get(batched_count) {
             let size = size_of(message);
             if count > 0 && bytes + size > FRAME_BYTES_MAX {
                 break;
             }
+            own_bytes += own_size_of(message);
+            if size <= BATCH_ITEM_BYTES_MAX && batch.add(message) {
+                bytes += size;
+                count += 1;
+                batched_count += 1;
+                continue;
+            }
+            self.pending.drain(..std::mem::take(&mut batched_count));
             let message = self.pending.pop_front().expect("the front was just looked at");
-            own_bytes += own_size_of(&message);
             if size > MESSAGE_BYTES_MAX {
                 dropped_bytes += size;
                 tracing::error!(
@@ -137,9 +146,6 @@ impl FrameMaker {
             }
             bytes += size;
             count += 1;
-            if size <= BATCH_ITEM_BYTES_MAX && batch.add(&message) {
-                continue;
-            }
             match codec::encode(message) {
                 Ok(message) => messages.extend(batch.take().into_iter().chain([message])),
                 Err(error) => {
@@ -148,6 +154,7 @@ impl FrameMaker {
                 }
             }
         }
+        self.pending.drain(..batched_count);
         self.queue.release(self.generation, bytes + dropped_bytes, own_bytes);
         self.metrics.messages_sent.increment(count);
         messages.extend(batch.take());
