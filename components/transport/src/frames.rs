@@ -117,7 +117,9 @@ impl FrameMaker {
 
     /// Takes messages for one frame. Messages that cannot be sent at all are dropped.
     fn collect(&mut self) -> Vec<wire::StoreMessage> {
-        let (mut messages, mut batch, mut count) = (Vec::new(), codec::Batch::default(), 0);
+        let small = self.pending.iter().map(size_of).filter(|size| *size <= BATCH_ITEM_BYTES_MAX);
+        let mut batch = codec::Batch::with_capacity(FRAME_BYTES_MAX.min(small.sum()));
+        let (mut messages, mut count) = (Vec::new(), 0);
         let (mut bytes, mut dropped_bytes, mut own_bytes) = (0, 0, 0);
         // Messages in the batch are dropped in place, because taking one out copies it.
         let mut batched_count = 0;

@@ -48,6 +48,10 @@ struct Items<'a> {
 }
 
 impl Batch {
+    pub(crate) fn with_capacity(bytes: usize) -> Batch {
+        Batch { items: Vec::with_capacity(bytes), ..Batch::default() }
+    }
+
     /// Adds a message, if it has a compact form and fits the others. Returns whether it has.
     pub(crate) fn add(&mut self, message: &StoreMessage) -> bool {
         // Only a cluster of version 3 has epochs, and so knows batches.
@@ -108,8 +112,8 @@ impl Batch {
 
     /// Returns the batch as a message, unless it is empty, and begins the next one.
     pub(crate) fn take(&mut self) -> Option<wire::StoreMessage> {
-        let Batch { head: (from_store_id, to_store_id, support_epoch), items, .. } = std::mem::take(self);
-        (!items.is_empty()).then(|| {
+        (!self.items.is_empty()).then(|| {
+            let Batch { head: (from_store_id, to_store_id, support_epoch), items, .. } = std::mem::take(self);
             let batch = wire::RaftBatch { from_store_id, to_store_id, support_epoch, items: items.into() };
             wire::StoreMessage { message: Some(wire::store_message::Message::RaftBatch(batch)) }
         })
