@@ -64,21 +64,25 @@ impl Store {
 
     /// Proposes writes. The responder of each answers once the write is applied or refused. A write for which the store
     /// has no memory is refused at once.
-    pub fn submit(&self, proposals: Vec<Proposal>) {
+    pub fn submit(&self, mut proposals: Vec<Proposal>) {
         let router = &self.inner.router;
         let arrived = self.inner.clock.monotonic();
-        let proposals = proposals
-            .into_iter()
-            .filter_map(|proposal| self.admit_txn_write(self.admit_for_version(proposal)?))
-            .collect();
+        let may_leave =
+            |it: &Proposal| it.request.command.txn().is_some() || self.refusal_for_version(it).is_some();
+        // The filter copies each proposal several times.
+        if proposals.iter().any(may_leave) {
+            proposals = proposals
+                .into_iter()
+                .filter_map(|proposal| self.admit_txn_write(self.admit_for_version(proposal)?))
+                .collect();
+        }
         let (overloaded, proposals) = self.partition_overloaded(proposals);
         if !overloaded.is_empty() {
             refuse_late(overloaded, &Error::late(WRITES_OVERLOADED));
         }
-        let admitted = proposals
-            .into_iter()
-            .filter_map(|proposal| proposal.admit(arrived, &self.inner.ledger))
-            .collect();
+        let mut admitted = Vec::with_capacity(proposals.len());
+        admitted
+            .extend(proposals.into_iter().filter_map(|proposal| proposal.admit(arrived, &self.inner.ledger)));
         for (at, group) in
             Router::by_worker(router.raft.len(), admitted, |admitted| admitted.proposal.context.region_id)
         {

@@ -23,8 +23,15 @@ impl Store {
         inside.map(|region| (region.id, region.range.intersection(range))).collect()
     }
 
-    /// Returns a proposal, unless it has a fence, an owner or a size that some peer might not know.
+    /// Returns a proposal, unless the cluster version forbids it. Then it is answered.
     pub(crate) fn admit_for_version(&self, proposal: Proposal) -> Option<Proposal> {
+        let Some(error) = self.refusal_for_version(&proposal) else { return Some(proposal) };
+        proposal.responder.reply(Err(error));
+        None
+    }
+
+    /// Returns the error for a proposal with a fence, an owner or a size that some peer might not know.
+    pub(super) fn refusal_for_version(&self, proposal: &Proposal) -> Option<Error> {
         let (version, command) = (self.inner.version.get(), &proposal.request.command);
         let has_owner = proposal.request.owner > 0 || matches!(command, Command::Fence { .. });
         let error = if has_owner && !version.has(Feature::RestoreOwners) {
@@ -35,9 +42,8 @@ impl Store {
                 proposal.context.region_id,
             )
         } else {
-            return Some(proposal);
+            return None;
         };
-        proposal.responder.reply(Err(error));
-        None
+        Some(error)
     }
 }

@@ -249,25 +249,24 @@ impl RaftWorker {
     }
 
     pub(crate) fn on_proposal(&mut self, admitted: Admitted) {
-        let Admitted { proposal, arrived, size_bytes, reservation } = admitted;
+        let (proposal, arrived) = (&admitted.proposal, admitted.arrived);
         let region_id = proposal.context.region_id;
         let Some(peer) = self.peers.get_mut(&region_id) else {
             let error = no_peer(self.shared.ident.store_id, &proposal.context);
-            return proposal.responder.reply(Err(error));
+            return admitted.proposal.responder.reply(Err(error));
         };
         let store_id = self.shared.ident.store_id;
         let check_time = |()| peer.region().map_or(Ok(()), |region| self.time.check(store_id, region));
         if let Err(error) = peer.check_context(store_id, &proposal.context).and_then(check_time) {
             self.support.on_misdirected(scope!(self), arrived, region_id);
-            return proposal.responder.reply(Err(error));
+            return admitted.proposal.responder.reply(Err(error));
         }
         let health_of = |store| self.others.health_of(store).unfitness;
         if (self.space != Space::Ample || self.others.has_full_store)
             && let Some(full) = peer.find_full_store(&proposal.request.command, self.space, health_of)
         {
-            return proposal.responder.reply(Err(Error::DiskFull(full)));
+            return admitted.proposal.responder.reply(Err(Error::DiskFull(full)));
         }
-        let admitted = Admitted { proposal, arrived, size_bytes, reservation };
         if let Some(admitted) =
             self.timestamp_waits.pass(admitted, peer, self.time.wall, self.at, &self.shared)
         {
