@@ -56,7 +56,7 @@ const ROW_REGION_STATE: u8 = b's';
 const ROW_SAFE_POINT: u8 = b'g';
 
 /// The length of the keys that hold a row byte and a number.
-const FIXED_LEN: usize = 10;
+pub(crate) const FIXED_LEN: usize = 10;
 
 /// The length of the keys that hold a row byte and two numbers.
 const PAIR_LEN: usize = 18;

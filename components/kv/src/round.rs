@@ -8,6 +8,8 @@ use std::{
 use bytes::Bytes;
 use engine::{KvBatch, KvEngine, KvOp};
 
+use crate::keys::FIXED_LEN;
+
 /// The writes of all regions in one apply round, which become one write to the engine.
 ///
 /// A command sees the earlier writes of its round: [`Round::get`] first looks into an index of the batch. The index is
@@ -22,8 +24,8 @@ pub struct Round {
     pub(crate) moved_bytes: usize,
     /// Room to encode a row, for all regions.
     row: Vec<u8>,
-    /// The key and the engine's value of the last [`Round::get_often`] in the present entry.
-    remembered: Option<(Vec<u8>, Option<Bytes>)>,
+    /// The rows that [`Round::get_often`] has read from the engine in the present entry.
+    remembered: Vec<([u8; FIXED_LEN], Option<Bytes>)>,
 }
 
 /// An index of the first `indexed_count` writes of the batch.
@@ -57,13 +59,12 @@ impl Round {
     /// Begins an entry. Peers cut their rounds differently, so a bound that decides an outcome counts from here.
     pub fn begin_entry(&mut self) {
         self.moved_bytes = 0;
-        self.remembered = None;
+        self.remembered.clear();
     }
 
     /// Returns the value of an engine key after this round's writes.
     pub fn get(&mut self, engine: &dyn KvEngine, key: &[u8]) -> engine::Result<Option<Bytes>> {
-        self.overlay.catch_up(&self.batch);
-        match self.overlay.find(key) {
+        match self.find(key) {
             KeyState::Untouched => engine.get(key),
             KeyState::Deleted => Ok(None),
             KeyState::Write(place) => {
@@ -79,15 +80,23 @@ impl Round {
 
     /// Does the same for a row that each command of an entry reads, and asks the engine only once. During an entry, nothing but
     /// the round may change that row.
-    pub(crate) fn get_often(&mut self, engine: &dyn KvEngine, key: &[u8]) -> engine::Result<Option<Bytes>> {
-        self.overlay.catch_up(&self.batch);
-        match (self.overlay.find(key), &self.remembered) {
-            (KeyState::Untouched, Some((known, value))) if known == key => Ok(value.clone()),
-            (KeyState::Untouched, _) => {
-                engine.get(key).inspect(|it| self.remembered = Some((key.to_vec(), it.clone())))
+    pub(crate) fn get_often(
+        &mut self,
+        engine: &dyn KvEngine,
+        key: [u8; FIXED_LEN],
+    ) -> engine::Result<Option<Bytes>> {
+        match (self.find(&key), self.remembered.iter().find(|(known, _)| *known == key)) {
+            (KeyState::Untouched, Some((_, value))) => Ok(value.clone()),
+            (KeyState::Untouched, None) => {
+                engine.get(&key).inspect(|it| self.remembered.push((key, it.clone())))
             }
-            (KeyState::Write(_) | KeyState::Deleted, _) => self.get(engine, key),
+            (KeyState::Write(_) | KeyState::Deleted, _) => self.get(engine, &key),
         }
+    }
+
+    fn find(&mut self, key: &[u8]) -> KeyState {
+        self.overlay.catch_up(&self.batch);
+        self.overlay.find(key)
     }
 
     /// Returns the engine keys in `[start_key, end_key)` whose values match after this round's writes, in no order.
@@ -117,8 +126,7 @@ impl Round {
 
     /// Replaces the first bytes of a row in the batch. Returns false if the batch does not have the row.
     pub(crate) fn replace_head(&mut self, key: &[u8], head: &[u8]) -> bool {
-        self.overlay.catch_up(&self.batch);
-        let KeyState::Write(place) = self.overlay.find(key) else { return false };
+        let KeyState::Write(place) = self.find(key) else { return false };
         self.batch.value_mut(place).map(|row| row[..head.len()].copy_from_slice(head)).is_some()
     }
 
@@ -142,7 +150,7 @@ impl Round {
     /// Empties the round. The batch keeps the memory that [`KvBatch::clear`] allows.
     pub fn clear(&mut self) {
         self.batch.clear();
-        self.remembered = None;
+        self.remembered.clear();
         self.overlay = Overlay::default();
     }
 

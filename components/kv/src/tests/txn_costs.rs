@@ -103,3 +103,12 @@ fn a_smaller_limit_costs_no_more_and_archived_keys_cost_nothing() {
     others().for_each(|key| region.write(format!("archive 30 {key}")));
     assert_eq!(region.read("scan 50 .."), fresh);
 }
+
+#[test]
+fn a_prewrite_conflicts_with_a_deletion_that_its_own_entry_has_archived() {
+    let region = Region { engine: engine_with([]), version: 3 };
+    region.write("prewrite 20 delete:a one-phase".to_owned());
+    // The first command finds no archive point.
+    let entry = ["prewrite 15 b=1", "archive 30 a", "prewrite 15 a=1"].map(str::to_owned);
+    assert_eq!(region.apply(&entry).batch().len(), region.apply(&entry[..2]).batch().len());
+}

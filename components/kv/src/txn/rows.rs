@@ -13,7 +13,7 @@ use super::codec::{self, LockRow, StatusRecord, Value, Version};
 use crate::{
     Error, Result, Round,
     command::Scope,
-    keys::{self, TxnRow},
+    keys::{self, FIXED_LEN, TxnRow},
     limits::{INLINE_VALUE_BYTES_MAX, MOVED_BYTES_MAX},
     value::Malformed,
 };
@@ -68,7 +68,13 @@ impl<'a> Rows<'a> {
 
     pub(super) fn newest(&mut self, key: &[u8]) -> Result<Option<Version>> {
         let newest = self.get(key, &TxnRow::Newest.key(key), Version::decode)?;
-        if newest.is_some() { Ok(newest) } else { self.get(key, &TxnRow::Archived.key(key), Version::decode) }
+        // The command that archives a key writes the archive point, which follows the key through splits and merges.
+        if newest.is_some()
+            || self.round.get_often(self.engine, keys::archive_point_key(self.region_id))?.is_none()
+        {
+            return Ok(newest);
+        }
+        self.get(key, &TxnRow::Archived.key(key), Version::decode)
     }
 
     pub(super) fn older(&mut self, key: &[u8], commit_ts: Timestamp) -> Result<Option<Version>> {
@@ -105,7 +111,7 @@ impl<'a> Rows<'a> {
     }
 
     pub(super) fn safe_point(&mut self) -> Result<Timestamp> {
-        self.point(&keys::safe_point_key(self.region_id))
+        self.point(keys::safe_point_key(self.region_id))
     }
 
     /// Fails if the region may have forgotten the transaction's end, or a commit that conflicts with it.
@@ -246,14 +252,14 @@ impl<'a> Rows<'a> {
     }
 
     /// Raises the safe point or the archive point, which never fall (T24).
-    pub(super) fn raise_point<K: AsRef<[u8]>>(
+    pub(super) fn raise_point(
         &mut self,
-        key_of: fn(RegionId) -> K,
+        key_of: fn(RegionId) -> [u8; FIXED_LEN],
         ts: Timestamp,
     ) -> Result<()> {
         let key = key_of(self.region_id);
-        if ts > self.point(key.as_ref())? {
-            self.put(key.as_ref().to_vec(), ts.0.to_be_bytes().to_vec(), Bytes::new());
+        if ts > self.point(key)? {
+            self.put(key.to_vec(), ts.0.to_be_bytes().to_vec(), Bytes::new());
         }
         Ok(())
     }
@@ -270,7 +276,7 @@ impl<'a> Rows<'a> {
         }
     }
 
-    fn point(&mut self, engine_key: &[u8]) -> Result<Timestamp> {
+    fn point(&mut self, engine_key: [u8; FIXED_LEN]) -> Result<Timestamp> {
         let row = self.round.get_often(self.engine, engine_key)?;
         codec::decode_safe_point(row).map_err(|malformed| Error::corruption(self.region_id, &[], malformed))
     }
