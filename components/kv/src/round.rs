@@ -2,11 +2,14 @@
 
 use std::{
     collections::BTreeMap,
+    hash::BuildHasher,
     ops::{Bound, ControlFlow},
 };
 
 use bytes::Bytes;
 use engine::{KvBatch, KvEngine, KvOp};
+use foldhash::fast::RandomState;
+use hashbrown::HashTable;
 
 use crate::keys::FIXED_LEN;
 
@@ -19,6 +22,7 @@ use crate::keys::FIXED_LEN;
 #[derive(Debug, Default)]
 pub struct Round {
     batch: KvBatch,
+    places: Places,
     overlay: Overlay,
     /// The bytes that the steps of transactions in the present entry have written.
     pub(crate) moved_bytes: usize,
@@ -28,7 +32,17 @@ pub struct Round {
     remembered: Vec<([u8; FIXED_LEN], Option<Bytes>)>,
 }
 
-/// An index of the first `indexed_count` writes of the batch.
+/// A hash index of the first `indexed_count` writes of the batch. It stops at the first deletion of a range.
+#[derive(Debug, Default)]
+struct Places {
+    indexed_count: usize,
+    /// The hash of each key, and the place of its last write.
+    table: HashTable<(u64, usize)>,
+    /// Clients choose the keys, so they must not know the seed. No result depends on it: nothing iterates over the table.
+    hasher: RandomState,
+}
+
+/// An ordered index of the first `indexed_count` writes. It copies the keys, so only a round with ranges builds it.
 #[derive(Debug, Default)]
 struct Overlay {
     indexed_count: usize,
@@ -95,6 +109,9 @@ impl Round {
     }
 
     fn find(&mut self, key: &[u8]) -> KeyState {
+        if self.places.catch_up(&self.batch) {
+            return self.places.find(&self.batch, key);
+        }
         self.overlay.catch_up(&self.batch);
         self.overlay.find(key)
     }
@@ -151,13 +168,50 @@ impl Round {
     pub fn clear(&mut self) {
         self.batch.clear();
         self.remembered.clear();
+        self.places.clear();
         self.overlay = Overlay::default();
     }
 
     /// Takes back all but the first `len` writes.
     pub fn truncate(&mut self, len: usize) {
         self.batch.truncate(len);
+        self.places.clear();
         self.overlay = Overlay::default();
+    }
+}
+
+impl Places {
+    /// Returns false if the batch deletes a range.
+    fn catch_up(&mut self, batch: &KvBatch) -> bool {
+        for place in self.indexed_count..batch.len() {
+            let Some(key) = key_at(batch, place) else { return false };
+            let hash = self.hasher.hash_one(key);
+            self.table
+                .entry(hash, |(_, at)| key_at(batch, *at) == Some(key), |(hash, _)| *hash)
+                .insert((hash, place));
+            self.indexed_count += 1;
+        }
+        true
+    }
+
+    fn find(&self, batch: &KvBatch, key: &[u8]) -> KeyState {
+        let found = self.table.find(self.hasher.hash_one(key), |(_, at)| key_at(batch, *at) == Some(key));
+        found.map_or(KeyState::Untouched, |(_, place)| KeyState::Write(*place))
+    }
+
+    /// Keeps room for about as many keys as it had.
+    fn clear(&mut self) {
+        let used_count = std::mem::take(&mut self.indexed_count);
+        self.table.clear();
+        self.table.shrink_to(4 * used_count, |(hash, _)| *hash);
+    }
+}
+
+/// Returns the key of a put or a delete.
+fn key_at(batch: &KvBatch, place: usize) -> Option<&[u8]> {
+    match batch.op(place)? {
+        KvOp::Put { key, .. } | KvOp::Delete { key } => Some(key),
+        KvOp::DeleteRange { .. } => None,
     }
 }
 
@@ -261,7 +315,9 @@ mod tests {
                 match random.below(4) {
                     0 => round.batch_mut().put(&[&[left]], &[&[step]]),
                     1 => round.batch_mut().delete(&[&[left]]),
-                    2 => round.batch_mut().delete_range(&[&[left]], &[&[right]]),
+                    2 if u64::from(step) >= seed % 40 => {
+                        round.batch_mut().delete_range(&[&[left]], &[&[right]])
+                    }
                     _ => {
                         let after = old_engine();
                         after.write(round.batch()).unwrap();
