@@ -106,13 +106,27 @@ impl TxnRow {
     /// Returns the engine key of a row that a user key has once.
     #[must_use]
     pub fn key(self, key: &[u8]) -> Vec<u8> {
-        [&[self as u8], key].concat()
+        let mut engine_key = Vec::with_capacity(1 + key.len());
+        self.put_key(key, None, &mut engine_key);
+        engine_key
     }
 
     /// Returns the engine key of a row that a user key has for each timestamp.
     #[must_use]
     pub fn key_at(self, key: &[u8], ts: Timestamp) -> Vec<u8> {
-        [&[self as u8], key, &(!ts.0).to_be_bytes()].concat()
+        let mut engine_key = Vec::with_capacity(1 + key.len() + size_of::<Timestamp>());
+        self.put_key(key, Some(ts), &mut engine_key);
+        engine_key
+    }
+
+    /// Replaces the contents of `buffer` by an engine key.
+    pub(crate) fn put_key(self, key: &[u8], ts: Option<Timestamp>, buffer: &mut Vec<u8>) {
+        buffer.clear();
+        buffer.push(self as u8);
+        buffer.extend_from_slice(key);
+        if let Some(ts) = ts {
+            buffer.extend_from_slice(&(!ts.0).to_be_bytes());
+        }
     }
 
     /// Returns the engine keys of the rows of a range.

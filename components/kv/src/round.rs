@@ -26,6 +26,8 @@ pub struct Round {
     overlay: Overlay,
     /// The bytes that the steps of transactions in the present entry have written.
     pub(crate) moved_bytes: usize,
+    /// Room for the engine key of a read.
+    pub(crate) key: Vec<u8>,
     /// Room to encode a row, for all regions.
     row: Vec<u8>,
     /// The rows that [`Round::get_often`] has read from the engine in the present entry.

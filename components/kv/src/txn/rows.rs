@@ -55,7 +55,7 @@ impl<'a> Rows<'a> {
     }
 
     pub(super) fn lock(&mut self, key: &[u8]) -> Result<Option<LockRow>> {
-        self.get(key, &TxnRow::Lock.key(key), |bytes| LockRow::decode(key, bytes))
+        self.get(TxnRow::Lock, key, None, |bytes| LockRow::decode(key, bytes))
     }
 
     /// Returns the lock of a key, if this transaction has it.
@@ -63,31 +63,31 @@ impl<'a> Rows<'a> {
         let decode = |row: Bytes| {
             (LockRow::start_of(&row)? == start_ts).then(|| LockRow::decode(key, row)).transpose()
         };
-        Ok(self.get(key, &TxnRow::Lock.key(key), decode)?.flatten())
+        Ok(self.get(TxnRow::Lock, key, None, decode)?.flatten())
     }
 
     pub(super) fn newest(&mut self, key: &[u8]) -> Result<Option<Version>> {
-        let newest = self.get(key, &TxnRow::Newest.key(key), Version::decode)?;
+        let newest = self.get(TxnRow::Newest, key, None, Version::decode)?;
         // The command that archives a key writes the archive point, which follows the key through splits and merges.
         if newest.is_some()
             || self.round.get_often(self.engine, keys::archive_point_key(self.region_id))?.is_none()
         {
             return Ok(newest);
         }
-        self.get(key, &TxnRow::Archived.key(key), Version::decode)
+        self.get(TxnRow::Archived, key, None, Version::decode)
     }
 
     pub(super) fn older(&mut self, key: &[u8], commit_ts: Timestamp) -> Result<Option<Version>> {
-        self.get(key, &TxnRow::Older.key_at(key, commit_ts), |row| Ok(Version::decode_older(row)?.1))
+        self.get(TxnRow::Older, key, Some(commit_ts), |row| Ok(Version::decode_older(row)?.1))
     }
 
     pub(super) fn status_record(&mut self, key: &[u8], start_ts: Timestamp) -> Result<Option<StatusRecord>> {
-        self.get(key, &TxnRow::Mark.key_at(key, start_ts), StatusRecord::decode)
+        self.get(TxnRow::Mark, key, Some(start_ts), StatusRecord::decode)
     }
 
     pub(super) fn value(&mut self, key: &[u8], value: Value) -> Result<Bytes> {
         let Some(start_ts) = value.row_ts() else { return Ok(value.encode()) };
-        let row = self.get(key, &TxnRow::Value.key_at(key, start_ts), Ok)?;
+        let row = self.get(TxnRow::Value, key, Some(start_ts), Ok)?;
         row.ok_or_else(|| Error::corruption(self.region_id, key, codec::NO_VALUE))
     }
 
@@ -314,11 +314,15 @@ impl<'a> Rows<'a> {
 
     fn get<T>(
         &mut self,
+        kind: TxnRow,
         key: &[u8],
-        engine_key: &[u8],
+        ts: Option<Timestamp>,
         decode: impl FnOnce(Bytes) -> std::result::Result<T, Malformed>,
     ) -> Result<Option<T>> {
-        let row = self.round.get(self.engine, engine_key)?.map(decode).transpose();
+        let mut engine_key = std::mem::take(&mut self.round.key);
+        kind.put_key(key, ts, &mut engine_key);
+        let row = self.round.get(self.engine, &engine_key)?.map(decode).transpose();
+        self.round.key = engine_key;
         row.map_err(|malformed| Error::corruption(self.region_id, key, malformed))
     }
 }
