@@ -126,6 +126,7 @@ impl Version {
 
     /// Appends the bytes before the value.
     pub(super) fn put_head(&self, head: &mut Vec<u8>) {
+        head.reserve(1 + 3 * size_of::<Timestamp>());
         head.put_u8(match self.value {
             None => 0,
             Some(Value::Inline(_)) => 1,
@@ -150,7 +151,8 @@ impl Version {
 
 impl LockRow {
     pub(super) fn new(mut lock: Lock, value: Value) -> LockRow {
-        let (keys, mut bytes) = (std::mem::take(&mut lock.secondaries), Vec::new());
+        let keys = std::mem::take(&mut lock.secondaries);
+        let mut bytes = Vec::with_capacity(keys.iter().map(|key| size_of::<u32>() + key.len()).sum());
         keys.iter().for_each(|key| put_key(&mut bytes, key));
         let secondaries = (length(keys.len()), bytes.into());
         LockRow { lock, secondaries, value, max_ts: Timestamp::ZERO, is_committed: false }

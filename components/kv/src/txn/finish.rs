@@ -1,5 +1,7 @@
 //! The commands that end locks for good.
 
+use std::borrow::Cow;
+
 use bytes::Bytes;
 use types::txn::{
     Commit, KeyError, LockKind, Resolve, Rollback, Targets, Timestamp, TxnCommand, TxnOutcome, TxnStatus,
@@ -16,7 +18,7 @@ pub(super) fn commit(request: &Commit, rows: &mut Rows<'_>) -> Result<TxnOutcome
     let keys = primary_first(request, rows)?;
     for (at, key) in keys.iter().enumerate() {
         if rows.is_full() {
-            let keys = keys[at..].iter().copied().cloned().collect();
+            let keys = keys[at..].to_vec();
             return Ok(TxnOutcome::Unfinished(TxnCommand::Commit(Commit { keys, start_ts, commit_ts })));
         }
         let error = match rows.own_lock(key, start_ts)? {
@@ -27,7 +29,7 @@ pub(super) fn commit(request: &Commit, rows: &mut Rows<'_>) -> Result<TxnOutcome
                     if ending.is_none() {
                         rows.check_above_safe_point(start_ts)?;
                     }
-                    Some(KeyError::LockNotFound { key: (*key).clone() })
+                    Some(KeyError::LockNotFound { key: key.clone() })
                 }
             },
         };
@@ -89,27 +91,28 @@ pub(super) fn resolve(request: &Resolve, rows: &mut Rows<'_>) -> Result<TxnOutco
 
 /// Commits a lock, or returns the reason against it.
 fn commit_lock(row: LockRow, commit_ts: Timestamp, rows: &mut Rows<'_>) -> Result<Option<KeyError>> {
-    let (key, start_ts) = (row.lock.key.clone(), row.lock.start_ts);
     // After a split, a client repeats its commit of one phase in two, with another timestamp.
     let commit_ts = row.commit_ts().unwrap_or(commit_ts);
     let min_commit_ts = row.lock.min_commit_ts.max(row.max_ts.next());
     if commit_ts < min_commit_ts && row.lock.kind != LockKind::Pessimistic {
+        let (key, start_ts) = (row.lock.key, row.lock.start_ts);
         return Ok(Some(KeyError::CommitTsExpired { key, start_ts, commit_ts, min_commit_ts }));
     }
-    let newest = rows.newest(&key)?;
+    let newest = rows.newest(&row.lock.key)?;
+    rows.unlock(&row.lock.key);
     rows.put_version(row, commit_ts, newest);
-    rows.unlock(&key);
     Ok(None)
 }
 
 /// Returns the keys with the primary first. A commit may take several entries, and no other key may be committed before it.
-fn primary_first<'a>(request: &'a Commit, rows: &mut Rows<'_>) -> Result<Vec<&'a Bytes>> {
-    let mut keys: Vec<_> = request.keys.iter().collect();
-    if let [first, _, ..] = keys[..]
+fn primary_first<'a>(request: &'a Commit, rows: &mut Rows<'_>) -> Result<Cow<'a, [Bytes]>> {
+    let mut keys = Cow::Borrowed(request.keys.as_slice());
+    if let [first, _, ..] = request.keys.as_slice()
         && let Some(row) = rows.own_lock(first, request.start_ts)?
-        && let Some(at) = keys.iter().position(|key| **key == row.lock.primary)
+        && let Some(at) = keys.iter().position(|key| *key == row.lock.primary)
+        && at > 0
     {
-        keys.swap(0, at);
+        keys.to_mut().swap(0, at);
     }
     Ok(keys)
 }
