@@ -9,7 +9,7 @@ use types::{
     txn::{Timestamp, TxnCommand},
 };
 
-use super::{Error, Result, error::required, puts};
+use super::{Error, Result, error::required, shortcut};
 use crate::command as wire;
 
 /// Returns the payload of a command entry.
@@ -20,7 +20,7 @@ pub fn encode_command(command: LogCommand) -> Bytes {
 
 /// Parses the payload of a command entry.
 pub fn decode_command(payload: Bytes) -> Result<LogCommand> {
-    match puts::decode(&payload) {
+    match shortcut::decode(&payload) {
         Some(command) => Ok(command),
         None => wire::LogCommand::decode(payload)?.try_into(),
     }
@@ -100,7 +100,7 @@ fn decode_request(request: wire::Request, previous: Option<SessionStamp>) -> Res
         return Ok(Request { session: request.session.map(Into::into), owner: request.owner, command });
     }
     let previous = required(previous, "Request", "a stamp before its step")?;
-    let stamp = puts::stamp_behind(previous, request.sequence_step, request.mark_step);
+    let stamp = shortcut::stamp_behind(previous, request.sequence_step, request.mark_step);
     Ok(Request { session: Some(stamp), owner: request.owner, command })
 }
 
