@@ -26,6 +26,14 @@ pub fn decode_command(payload: Bytes) -> Result<LogCommand> {
     }
 }
 
+/// Fails as [`decode_command`] does, but costs less.
+pub fn check_command(payload: &Bytes) -> Result<()> {
+    if shortcut::accepts(payload) {
+        return Ok(());
+    }
+    LogCommand::try_from(wire::LogCommand::decode(payload.clone())?).map(drop)
+}
+
 impl From<LogCommand> for wire::LogCommand {
     fn from(command: LogCommand) -> wire::LogCommand {
         let mut last = None;

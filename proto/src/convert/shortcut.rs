@@ -19,14 +19,25 @@ use super::Field;
 struct Fields<'a>(&'a [u8]);
 
 pub(super) fn decode(payload: &Bytes) -> Option<LogCommand> {
+    read::<true>(payload, &|part: &[u8]| payload.slice_ref(part))
+}
+
+/// Returns whether [`decode`] succeeds. It keeps no request, and takes no reference to the payload.
+pub(super) fn accepts(payload: &[u8]) -> bool {
+    read::<false>(payload, &|_: &[u8]| Bytes::new()).is_some()
+}
+
+/// Reads an entry. `slice` turns a part of the payload into a key or a value.
+fn read<const KEEPS_REQUESTS: bool>(payload: &[u8], slice: &impl Fn(&[u8]) -> Bytes) -> Option<LogCommand> {
     let mut fields = Fields(payload);
     let version = Some(ClusterVersion(fields.number(1)?.try_into().ok()?)).filter(|it| it.is_known())?;
-    let (wall, mut requests, mut session) = (WallTime(fields.number(2)?), Vec::new(), None);
+    let (wall, mut session) = (WallTime(fields.number(2)?), None);
+    let mut requests = Vec::with_capacity(if KEEPS_REQUESTS { fields.count(3) } else { 0 });
     while let Some(mut request) = fields.message(3) {
         let own_stamp = request.message(1);
         let command = match request.message(2) {
-            Some(fields) => Command::Put(pair(fields, payload)?),
-            None => step(request.message(12)?, payload)?,
+            Some(fields) => Command::Put(pair(fields, slice)?),
+            None => step(request.message(12)?, slice)?,
         };
         let (sequence_step, mark_step) = (request.signed(9)?, request.signed(10)?);
         session = match (own_stamp, sequence_step) {
@@ -36,7 +47,9 @@ pub(super) fn decode(payload: &Bytes) -> Option<LogCommand> {
             (None, _) => Some(stamp_behind(session?, sequence_step, mark_step)),
         };
         request.end()?;
-        requests.push(Request { session, owner: 0, command });
+        if KEEPS_REQUESTS {
+            requests.push(Request { session, owner: 0, command });
+        }
     }
     let (session_horizon, min_commit_ts) = (WallTime(fields.number(4)?), Timestamp(fields.number(6)?));
     fields.end()?;
@@ -53,23 +66,23 @@ pub(super) fn stamp_behind(previous: SessionStamp, sequence_step: i32, mark_step
     }
 }
 
-fn pair(mut fields: Fields<'_>, payload: &Bytes) -> Option<Pair> {
+fn pair(mut fields: Fields<'_>, slice: &impl Fn(&[u8]) -> Bytes) -> Option<Pair> {
     let (key, value, ttl_seconds) = (fields.bytes(1), fields.bytes(2), fields.number(3)?);
-    fields.end().map(|()| Pair { key: payload.slice_ref(key), value: payload.slice_ref(value), ttl_seconds })
+    fields.end().map(|()| Pair { key: slice(key), value: slice(value), ttl_seconds })
 }
 
-fn step(mut fields: Fields<'_>, payload: &Bytes) -> Option<Command> {
+fn step(mut fields: Fields<'_>, slice: &impl Fn(&[u8]) -> Bytes) -> Option<Command> {
     let command = match fields.message(1) {
-        Some(fields) => Command::from(TxnCommand::Prewrite(prewrite(fields, payload)?)),
-        None => Command::from(TxnCommand::Commit(commit(fields.message(2)?, payload)?)),
+        Some(fields) => Command::from(TxnCommand::Prewrite(prewrite(fields, slice)?)),
+        None => Command::from(TxnCommand::Commit(commit(fields.message(2)?, slice)?)),
     };
     fields.end().map(|()| command)
 }
 
-fn prewrite(mut fields: Fields<'_>, payload: &Bytes) -> Option<Prewrite> {
+fn prewrite(mut fields: Fields<'_>, slice: &impl Fn(&[u8]) -> Bytes) -> Option<Prewrite> {
     let prewrite = Prewrite {
-        mutations: fields.repeated(1, |fields| mutation(fields, payload))?,
-        primary: payload.slice_ref(fields.bytes(2)),
+        mutations: fields.repeated(1, |fields| mutation(fields, slice))?,
+        primary: slice(fields.bytes(2)),
         start_ts: Timestamp(fields.number(3)?),
         ttl_ms: fields.number(4)?,
         txn_size: fields.number(5)?,
@@ -77,18 +90,18 @@ fn prewrite(mut fields: Fields<'_>, payload: &Bytes) -> Option<Prewrite> {
         min_commit_ts: Timestamp(fields.number(7)?),
         max_commit_ts: Timestamp(fields.number(8)?),
         is_async: fields.number(9)? != 0,
-        secondaries: fields.repeated(10, |Fields(key)| Some(payload.slice_ref(key)))?,
+        secondaries: fields.repeated(10, |Fields(key)| Some(slice(key)))?,
         is_one_phase: fields.number(11)? != 0,
     };
     fields.end()?;
     Some(prewrite)
 }
 
-fn mutation(mut fields: Fields<'_>, payload: &Bytes) -> Option<Mutation> {
+fn mutation(mut fields: Fields<'_>, slice: &impl Fn(&[u8]) -> Bytes) -> Option<Mutation> {
     let mutation = Mutation {
         kind: fields.variant(1)?,
-        key: payload.slice_ref(fields.bytes(2)),
-        value: payload.slice_ref(fields.bytes(3)),
+        key: slice(fields.bytes(2)),
+        value: slice(fields.bytes(3)),
         assertion: fields.variant(4)?,
         guard: fields.variant(5)?,
         locked_at: Timestamp(fields.number(6)?),
@@ -97,8 +110,8 @@ fn mutation(mut fields: Fields<'_>, payload: &Bytes) -> Option<Mutation> {
     Some(mutation)
 }
 
-fn commit(mut fields: Fields<'_>, payload: &Bytes) -> Option<Commit> {
-    let keys = fields.repeated(1, |Fields(key)| Some(payload.slice_ref(key)))?;
+fn commit(mut fields: Fields<'_>, slice: &impl Fn(&[u8]) -> Bytes) -> Option<Commit> {
+    let keys = fields.repeated(1, |Fields(key)| Some(slice(key)))?;
     let (start_ts, commit_ts) = (Timestamp(fields.number(2)?), Timestamp(fields.number(3)?));
     fields.end().map(|()| Commit { keys, start_ts, commit_ts })
 }
@@ -260,7 +273,8 @@ mod tests {
         #[test]
         fn the_general_decoder_agrees_on_any_bytes(bytes in script::damaged(entries().prop_map(|it| encode_command(it).into()))) {
             let general = wire::LogCommand::decode(&bytes[..]).ok().and_then(|it| LogCommand::try_from(it).ok());
-            let short = decode(&bytes.into());
+            let (is_accepted, short) = (accepts(&bytes), decode(&bytes.into()));
+            prop_assert_eq!(is_accepted, short.is_some());
             prop_assert!(short.is_none() || short == general, "{short:?} is not {general:?}");
         }
     }

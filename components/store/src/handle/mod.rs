@@ -462,7 +462,7 @@ fn is_of_one_key(query: &Query) -> bool {
 /// Checks that this store will be able to apply an entry. (Raft itself decodes configurations.)
 fn check_entry(entry: &Entry) -> Result<(), codec::Malformed> {
     match entry.kind {
-        EntryKind::Command => codec::decode_command(entry.payload.clone()).map(drop),
+        EntryKind::Command => codec::check_command(&entry.payload),
         EntryKind::Region => codec::decode_region_command(entry.payload.clone()).map(drop),
         EntryKind::Configuration | EntryKind::Empty => Ok(()),
     }
