@@ -161,7 +161,7 @@ impl Round {
     }
 
     /// Adds a put whose value `encode` writes over an earlier one.
-    pub(crate) fn put_encoded(&mut self, key: &[u8], encode: impl FnOnce(&mut Vec<u8>)) {
+    pub fn put_encoded(&mut self, key: &[u8], encode: impl FnOnce(&mut Vec<u8>)) {
         encode(&mut self.row);
         self.batch.put(&[key], &[&self.row]);
     }

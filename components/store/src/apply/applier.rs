@@ -350,7 +350,7 @@ impl Applier {
 
     pub(crate) fn write_state(&self, round: &mut kv::Round) {
         let key = keys::apply_state_key(self.region_id());
-        round.batch_mut().put(&[&key], &[&codec::encode_apply_state(&self.state)]);
+        round.put_encoded(&key, |row| codec::encode_apply_state(&self.state, row));
     }
 
     /// Publishes the region's progress to other threads. Returns the descriptor if it has changed.

@@ -93,7 +93,8 @@ fn decode_region(row: &[u8]) -> Result<RegionRow, String> {
     Ok(RegionRow { region: Region::try_from(region).map_err(text)?, last_split })
 }
 
-pub(crate) fn encode_apply_state(state: &ApplyState) -> Vec<u8> {
+/// Replaces the contents of `buffer` by the row.
+pub(crate) fn encode_apply_state(state: &ApplyState, buffer: &mut Vec<u8>) {
     let row = disk::ApplyState {
         position: Some(state.position.into()),
         region_clock_millis: state.region_clock.0,
@@ -112,7 +113,8 @@ pub(crate) fn encode_apply_state(state: &ApplyState) -> Vec<u8> {
             earliest_expiry_seconds: state.size.expiring.earliest_seconds,
         }),
     };
-    row.encode_to_vec()
+    buffer.clear();
+    row.encode(buffer).expect("a vector grows");
 }
 
 fn decode_apply_state(row: &[u8]) -> Result<ApplyState, String> {

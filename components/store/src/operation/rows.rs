@@ -29,7 +29,9 @@ pub(super) fn put_rows(
     state: &ApplyState,
 ) {
     rows.put(&[&keys::region_state_key(region.id)], &[&codec::encode_region(region, last_split)]);
-    rows.put(&[&keys::apply_state_key(region.id)], &[&codec::encode_apply_state(state)]);
+    let mut state_row = Vec::new();
+    codec::encode_apply_state(state, &mut state_row);
+    rows.put(&[&keys::apply_state_key(region.id)], &[&state_row]);
 }
 
 /// Drops the oldest of a region's past ends where there are too many.

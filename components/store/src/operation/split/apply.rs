@@ -81,7 +81,7 @@ impl ApplyWorker {
             let Some(birth) = births.iter().find(|birth| birth.region.id == region.id) else { continue };
             let state = ApplyState { position: birth.first, size: *size, ..parent };
             let key = keys::apply_state_key(region.id);
-            self.round.batch_mut().put(&[&key], &[&codec::encode_apply_state(&state)]);
+            self.round.put_encoded(&key, |row| codec::encode_apply_state(&state, row));
         }
     }
 }
