@@ -184,6 +184,8 @@ impl Options {
         // LZ4 is fast on data that does not compress, and such a block is stored as it is.
         options.set_compression_type(DBCompressionType::Lz4);
         let mut table = self.table();
+        // A get walks from a restart point to its key. Twice the usual number costs a whole key more in sixteen pairs.
+        table.set_block_restart_interval(8);
         table.set_bloom_filter(10.0, false);
         table.set_whole_key_filtering(true);
         // A miss then reads a few kilobytes of filter and index, and not those of a whole file.
