@@ -15,6 +15,7 @@ fi
     go vet ./...
     go build -o "$folder/go-client" .
     go build -modfile newest.mod -o "$folder/go-client-newest" .
+    go build -o "$folder/go-puts" ./puts
     go build -o "$folder/go-txn" ./txn
     go build -modfile newest.mod -o "$folder/go-txn-newest" ./txn
 )

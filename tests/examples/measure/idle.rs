@@ -37,9 +37,7 @@ pub(crate) async fn measure(options: &Options, summary: &mut Summary) -> Result<
     let mut testbed = Testbed::start(Stores::default(), options.regions).await?;
     testbed.describe();
     if options.restarted {
-        (0..3).try_for_each(|at| testbed.cluster.kill(at))?;
-        (0..3).try_for_each(|at| testbed.cluster.spawn(at))?;
-        testbed.cluster.whole(3).await?;
+        testbed.restart().await?;
     }
     testbed.write_all().await?;
     testbed.wait_until_asleep().await?;

@@ -29,6 +29,7 @@ mod soak;
 mod systems;
 mod table;
 mod testbed;
+mod versus;
 
 use std::fs;
 
@@ -51,6 +52,8 @@ enum Verb {
     Page,
     /// Two `sheaf bench` commands at the same time, each with half of the processor: ratio of their throughputs.
     Pair(pair::Options),
+    /// Two binaries in alternating runs of fixed loads: CPU time per request, latency, and memory per idle region.
+    Versus(versus::Options),
     #[command(flatten)]
     Operation(operation::Operation),
 }
@@ -65,6 +68,7 @@ async fn main() -> Result<()> {
         Verb::Alone(options) => Box::pin(alone::measure(&options)).await,
         Verb::Page => Ok(fs::write(systems::PAGE, tests::results::with_tables(systems::PAGE.as_ref())?)?),
         Verb::Pair(options) => pair::measure(&options).await,
+        Verb::Versus(options) => Box::pin(versus::measure(&options)).await,
         Verb::Operation(operation) => operation.measure().await.map(drop),
     }
 }

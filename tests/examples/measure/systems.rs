@@ -1,10 +1,14 @@
 //! Runs of `sheaf bench` against Sheaf, TiKV and etcd, and the page that gets their tables.
 
-use std::{path::Path, process::Output};
+use std::{
+    path::Path,
+    process::{Output, Stdio},
+};
 
 use anyhow::{Result, ensure};
 use serde_json::Value;
 use tests::results::{self, Origin, Table};
+use tokio::process::Command;
 
 pub(crate) const PAGE: &str = "docs/reference/benchmarks.md";
 
@@ -15,7 +19,7 @@ pub(crate) const SYSTEMS: [&str; 3] = ["Sheaf", "TiKV", "etcd"];
 pub(crate) async fn installed() -> Result<Vec<usize>> {
     let mut systems = Vec::new();
     for (at, system) in SYSTEMS.iter().enumerate() {
-        match bench(system, "put --spawn 3 --dry-run").await? {
+        match bench(&tests::binary()?, system, "put --spawn 3 --dry-run").await? {
             found if found.status.success() => systems.push(at),
             missing => print!("{system} is left out: {}", String::from_utf8_lossy(&missing.stderr)),
         }
@@ -23,18 +27,28 @@ pub(crate) async fn installed() -> Result<Vec<usize>> {
     Ok(systems)
 }
 
-async fn bench(system: &str, line: &str) -> Result<Output> {
+async fn bench(binary: &Path, system: &str, line: &str) -> Result<Output> {
     let line = format!("bench {line} --system {system} --quiet -o json");
     // Every second part lies between quotes, and is one word.
     let parts = line.split('\'').enumerate();
     let words =
         parts.flat_map(|(at, part)| if at % 2 == 0 { part.split_whitespace().collect() } else { vec![part] });
-    Ok(tests::Verb::command()?.args(words).output().await?)
+    Ok(Command::new(std::path::absolute(binary)?)
+        .stdin(Stdio::null())
+        .kill_on_drop(true)
+        .args(words)
+        .output()
+        .await?)
 }
 
 /// Returns the report of a run on stores of its own.
 pub(crate) async fn report(system: &str, line: &str) -> Result<Value> {
-    let ended = bench(system, line).await?;
+    report_of(&tests::binary()?, system, line).await
+}
+
+/// Returns the same for another binary than the one under test.
+pub(crate) async fn report_of(binary: &Path, system: &str, line: &str) -> Result<Value> {
+    let ended = bench(binary, system, line).await?;
     let report: Value = serde_json::from_slice(&ended.stdout).unwrap_or_default();
     ensure!(
         ended.status.success(),

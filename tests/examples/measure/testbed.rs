@@ -58,6 +58,13 @@ impl Testbed {
         Ok(testbed)
     }
 
+    /// Kills all stores, and starts them again.
+    pub(crate) async fn restart(&mut self) -> Result<()> {
+        (0..3).try_for_each(|at| self.cluster.kill(at))?;
+        (0..3).try_for_each(|at| self.cluster.spawn(at))?;
+        self.cluster.whole(3).await
+    }
+
     /// Returns the first key of each region.
     pub(crate) fn keys(&self) -> impl Iterator<Item = String> + use<> {
         let of = self.region_count;
