@@ -20,6 +20,7 @@ mod codec;
 pub mod convert;
 mod fields;
 mod generated;
+pub mod key_codec;
 pub mod size;
 pub mod trim;
 

@@ -1,13 +1,13 @@
 //! The way of a `BatchCommands` message into a store, and of its answers out, with the server's conversions.
 
-use std::{convert::Infallible, fmt::Debug, sync::Arc};
+use std::{fmt::Debug, sync::Arc};
 
 use anyhow::{Result, bail};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use proto::{
     batch::{Answers, Requests},
-    convert, kvrpcpb,
+    convert, key_codec, kvrpcpb,
     tikvpb::{
         BatchCommandsResponse,
         batch_commands_request::request::Cmd,
@@ -15,7 +15,7 @@ use proto::{
     },
 };
 use store::{Proposal, ReadRequest, RequestContext, Responder, Store};
-use types::{Command, Outcome, Request, memcomparable};
+use types::{Command, KeyMode, Outcome, Request};
 
 /// The answers that wait for a client.
 #[derive(Clone, Default)]
@@ -81,17 +81,12 @@ impl Stream {
 
 fn proposal(
     context: Option<kvrpcpb::Context>,
-    mut command: Command,
+    command: Command,
     responder: Responder<Outcome>,
 ) -> Result<Proposal> {
     let context = convert::RequestContext::try_from(context)?;
-    if command.txn().is_some() {
-        let encode = |key: &mut Bytes| {
-            *key = memcomparable::encode_key(key);
-            Ok::<(), Infallible>(())
-        };
-        command.change_keys(encode, memcomparable::encode_range)?;
-    }
+    let key_mode = if command.txn().is_some() { KeyMode::Txn } else { KeyMode::Raw };
+    let command = key_codec::encode_command(command, key_mode).map_err(anyhow::Error::msg)?;
     let request = Request { session: context.session, owner: context.owner, command };
     Ok(Proposal { context: store_context(&context), request, responder })
 }

@@ -21,6 +21,7 @@ use metrics::{Counter, Gauge, counter, gauge};
 use net::Arrivals;
 use proto::{
     batch::{Answers, Dropped, Head, Requests},
+    key_codec::decode_outcome,
     kvrpcpb::{GetHealthFeedbackResponse, HealthFeedback},
     tikvpb::{
         BatchCommandsEmptyRequest, BatchCommandsEmptyResponse, BatchCommandsResponse,
@@ -43,7 +44,6 @@ use crate::{
         tikv::{
             calls::{Read, Response, Write, answer_bytes, answered, no_room, wants_token, written},
             gate::Gate,
-            key_codec::decode_outcome,
             region_error::Refusal,
             sink::{Batch, Sink},
         },

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use kv::command::{Invalid, KEY_BYTES_MAX};
 use proto::{
     convert::{self, ApiVersion},
+    key_codec::{PREFIX_BYTES, decode_answer, encode_command, encode_query},
     kvrpcpb,
 };
 use store::RequestContext;
@@ -15,11 +16,7 @@ use types::{
     txn::TxnCommand,
 };
 
-use crate::service::tikv::{
-    client_kind::ClientKind,
-    key_codec::{PREFIX_BYTES, decode_answer, encode_command, encode_query},
-    region_error::Refusal,
-};
+use crate::service::tikv::{client_kind::ClientKind, region_error::Refusal};
 use crate::stats::refusals;
 
 /// The properties of the cluster and of the call against which requests are checked.

@@ -6,7 +6,6 @@ pub(super) mod client_kind;
 mod destroy;
 pub(super) mod gate;
 mod guards;
-pub(super) mod key_codec;
 pub(super) mod region_error;
 pub(super) mod scan;
 mod sink;
@@ -15,7 +14,7 @@ mod split;
 use std::{sync::Arc, time::Instant};
 
 use metrics::counter;
-use proto::{kvrpcpb as wire, tikvpb};
+use proto::{key_codec::decode_outcome, kvrpcpb as wire, tikvpb};
 use store::{Account, Proposal, ReadRequest, Responder};
 use telemetry::names;
 use tokio::sync::oneshot;
@@ -27,7 +26,6 @@ use self::{
     calls::{Read, Response as _, Write, answer_bytes, answered, no_room, wants_token, written},
     client_kind::ClientKind,
     gate::Gate,
-    key_codec::decode_outcome,
     region_error::Refusal,
     scan::follow,
     split::split_for_client,

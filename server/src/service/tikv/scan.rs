@@ -3,6 +3,7 @@
 //! Java's client sends no end key, which a caller with prefixes needs. PyPI's `tikv-client` ignores region errors, so it gets
 //! regions as it knows them ([`store::past_scan`] decides; here the parts are read), or else a failed call.
 
+use proto::key_codec::PREFIX_BYTES;
 use store::{
     Error, ReadRequest, RequestContext, Store,
     past_scan::{Action, Event, PastScan},
@@ -11,10 +12,7 @@ use tokio::time::sleep;
 use tonic::Status;
 use types::{Answer, KeyMode, KeyRange, Query, Region, Scan};
 
-use crate::service::{
-    deadline::responder,
-    tikv::{key_codec::PREFIX_BYTES, region_error::Refusal},
-};
+use crate::service::{deadline::responder, tikv::region_error::Refusal};
 
 /// Limits a forward scan without an end to the keys that its caller may use, if it begins among them. The answer may then
 /// have more pairs than the scan's limit. `own` is empty for a caller that may use all keys.

@@ -10,10 +10,10 @@ use types::{
 };
 
 /// The kind byte and the keyspace's number.
-pub(crate) const PREFIX_BYTES: usize = 4;
+pub const PREFIX_BYTES: usize = 4;
 
 /// Returns the command with keys as they are stored.
-pub(crate) fn encode_command(mut command: Command, key_mode: KeyMode) -> Result<Command, String> {
+pub fn encode_command(mut command: Command, key_mode: KeyMode) -> Result<Command, String> {
     if key_mode != KeyMode::Raw {
         let is_txn = command.txn().is_some();
         command.change_keys(|key| store_key(key, key_mode, is_txn), encode_range)?;
@@ -22,7 +22,7 @@ pub(crate) fn encode_command(mut command: Command, key_mode: KeyMode) -> Result<
 }
 
 /// Returns the query with keys as they are stored.
-pub(crate) fn encode_query(mut query: Query, key_mode: KeyMode) -> Result<Query, String> {
+pub fn encode_query(mut query: Query, key_mode: KeyMode) -> Result<Query, String> {
     if key_mode != KeyMode::Raw {
         let is_txn = query.txn().is_some();
         query.change_keys(|key| store_key(key, key_mode, is_txn), encode_range)?;
@@ -31,7 +31,7 @@ pub(crate) fn encode_query(mut query: Query, key_mode: KeyMode) -> Result<Query,
 }
 
 /// Returns the answer with keys as the client knows them.
-pub(crate) fn decode_answer(mut answer: Answer) -> Answer {
+pub fn decode_answer(mut answer: Answer) -> Answer {
     match &mut answer {
         Answer::Pairs(pairs) => pairs.iter_mut().for_each(|(key, _)| decode_in_place(key)),
         Answer::Txn(answer) => answer.change_keys(&decode_in_place),
@@ -41,7 +41,7 @@ pub(crate) fn decode_answer(mut answer: Answer) -> Answer {
 }
 
 /// Returns the outcome with keys as the client knows them. Only that of a transaction has keys.
-pub(crate) fn decode_outcome(mut outcome: Outcome) -> Outcome {
+pub fn decode_outcome(mut outcome: Outcome) -> Outcome {
     if let Outcome::Txn(outcome) = &mut outcome {
         outcome.change_keys(&decode_in_place);
     }
