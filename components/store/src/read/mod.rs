@@ -200,11 +200,14 @@ impl ReadWorker {
         let now = self.parts.clock.now();
         let mut slice_bytes = READ_SLICE_BYTES;
         for Ready { read, view, installing_to, time } in std::mem::take(&mut self.ready) {
-            let state = view.read(Clone::clone);
-            match check_proof(&state, &read, installing_to, now, &self.parts.health) {
+            let (proven, applied, commit_index) = view.read(|state| {
+                let proven = check_proof(state, &read, installing_to, now, &self.parts.health);
+                (proven, state.applied, state.commit_index)
+            });
+            match proven {
                 Ok(Some(region)) => {
                     self.counters.of(read.proof).increment(1);
-                    let token = round.token(&region, &state);
+                    let token = round.token(&region, applied, commit_index);
                     self.begin((now.monotonic, time), read, region, token, &round, &mut slice_bytes);
                 }
                 // The lease has ended meanwhile.

@@ -7,9 +7,9 @@
 use std::sync::Arc;
 
 use engine::KvSnapshot;
-use types::{LogPosition, Region, RegionId, Token};
+use types::{Index, LogPosition, Region, RegionId, Token};
 
-use crate::{disk::codec::ApplyState, view::ViewState};
+use crate::disk::codec::ApplyState;
 
 /// An engine snapshot that serves all reads of a round.
 pub(super) struct RoundSnapshot<'a> {
@@ -24,13 +24,18 @@ impl<'a> RoundSnapshot<'a> {
         RoundSnapshot { snapshot, without_waiting: snapshot.without_waiting(), last: None }
     }
 
-    /// Returns the state of a region that the snapshot shows. `state` is the region's view, read after the snapshot was
-    /// taken. `None`: it cannot be read, and the client must not rely on it.
-    pub(super) fn token(&mut self, region: &Region, state: &ViewState) -> Option<Token> {
+    /// Returns the state of a region that the snapshot shows. The indexes are those of the region's view after the
+    /// snapshot was taken. `None`: it cannot be read, and the client must not rely on it.
+    pub(super) fn token(
+        &mut self,
+        region: &Region,
+        applied: LogPosition,
+        commit_index: Index,
+    ) -> Option<Token> {
         // An entry is published as committed before it is applied, and as applied afterwards. So if the two indexes are
         // equal, the snapshot shows nothing behind them.
-        if state.applied.index >= state.commit_index {
-            return Some(Token::new(region, state.applied));
+        if applied.index >= commit_index {
+            return Some(Token::new(region, applied));
         }
         if let Some((_, position)) = self.last.filter(|(region_id, _)| *region_id == region.id) {
             return Some(Token::new(region, position));
