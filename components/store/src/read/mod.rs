@@ -199,37 +199,41 @@ impl ReadWorker {
         // The proof is checked after the snapshot, with a clock read of that moment.
         let now = self.parts.clock.now();
         let mut slice_bytes = READ_SLICE_BYTES;
-        for Ready { read, view, installing_to, time } in std::mem::take(&mut self.ready) {
-            let (proven, applied, commit_index) = view.read(|state| {
-                let proven = check_proof(state, &read, installing_to, now, &self.parts.health);
+        let mut batch = std::mem::take(&mut self.ready);
+        for ready in batch.drain(..) {
+            let (proven, applied, commit_index) = ready.view.read(|state| {
+                let proven = check_proof(state, &ready.read, ready.installing_to, now, &self.parts.health);
                 (proven, state.applied, state.commit_index)
             });
             match proven {
                 Ok(Some(region)) => {
-                    self.counters.of(read.proof).increment(1);
+                    self.counters.of(ready.read.proof).increment(1);
                     let token = round.token(&region, applied, commit_index);
-                    self.begin((now.monotonic, time), read, region, token, &round, &mut slice_bytes);
+                    self.begin(now.monotonic, ready, region, token, &round, &mut slice_bytes);
                 }
                 // The lease has ended meanwhile.
-                Ok(None) => {
-                    self.request_read_index(PendingRead { request: read.request, arrived: read.arrived })
-                }
-                Err(error) => read.request.responder.reply(Err(error)),
+                Ok(None) => self.request_read_index(PendingRead {
+                    request: ready.read.request,
+                    arrived: ready.read.arrived,
+                }),
+                Err(error) => ready.read.request.responder.reply(Err(error)),
             }
         }
+        self.ready = batch;
     }
 
     /// Answers a read from this snapshot, or keeps it for a disk reader.
     fn begin(
         &mut self,
-        (now, time): (Instant, RegionTime),
-        read: ConfirmedRead,
+        now: Instant,
+        ready: Ready,
         region: Arc<Region>,
         token: Option<Token>,
         round: &RoundSnapshot<'_>,
         slice_bytes: &mut usize,
     ) {
-        let ConfirmedRead { request: ReadRequest { context, query, responder }, arrived, .. } = read;
+        let ConfirmedRead { request: ReadRequest { query, responder, .. }, arrived, .. } = ready.read;
+        let (time, timeout) = (ready.time, ready.read.request.context.timeout);
         let scope = ReadScope { region_id: region.id, range: &region.range, time };
         let mut budget = Budget::new(SHORT_READ_BYTES.min(*slice_bytes));
         let begun = Reading::new(query.clone()).and_then(|mut reading| {
@@ -257,7 +261,7 @@ impl ReadWorker {
                 token,
                 region,
                 time,
-                awaited_until: awaited_until(arrived, context.timeout),
+                awaited_until: awaited_until(arrived, timeout),
                 ends_by: now + LONG_READ_TIME_MAX,
             })),
             Err(error) => responder.reply(Err(self.parts.damage.answer(error, &region))),
@@ -265,25 +269,33 @@ impl ReadWorker {
     }
 
     fn route(&mut self, now: Now, read: PendingRead) {
-        let Some(PendingRead { request, arrived }) = self.parts.txns.max_ts.pass(read) else { return };
-        self.parts.background.note_wait(now.monotonic, now.monotonic.since(arrived));
-        if !is_awaited(&request.responder, request.context.timeout, arrived, now.monotonic) {
-            return drop_request(request.responder);
+        if read.request.query.txn().is_none() {
+            self.route_by_view(now, read);
+        } else if let Some(read) = self.parts.txns.max_ts.pass(read) {
+            self.route_by_view(now, read);
         }
-        let region_id = request.context.region_id;
-        self.load.sample(region_id, || request.query.first_key());
+    }
+
+    fn route_by_view(&mut self, now: Now, read: PendingRead) {
+        let arrived = read.arrived;
+        self.parts.background.note_wait(now.monotonic, now.monotonic.since(arrived));
+        if !is_awaited(&read.request.responder, read.request.context.timeout, arrived, now.monotonic) {
+            return drop_request(read.request.responder);
+        }
+        let region_id = read.request.context.region_id;
+        self.load.sample(region_id, || read.request.query.first_key());
         let store_id = self.ident.store_id;
         let Some(view) = self.parts.views.find(region_id) else {
-            let error = no_peer(store_id, &request.context);
-            return request.responder.reply(Err(error));
+            let error = no_peer(store_id, &read.request.context);
+            return read.request.responder.reply(Err(error));
         };
         let route = view.update(|state| {
-            check_peer(store_id, state.peer, &request.context)?;
-            let route = find_route(state, &request.context, now, &self.parts.health)?;
+            check_peer(store_id, state.peer, &read.request.context)?;
+            let route = find_route(state, &read.request.context, now, &self.parts.health)?;
             state.was_read |= route.needs_lease();
             // Else the lock resolver's scans would keep every region from being merged.
-            state.was_used |= !matches!(request.query.txn(), Some(TxnQuery::Locks(_)));
-            state.has_replica_readers |= request.context.replica_read.is_some();
+            state.was_used |= !matches!(read.request.query.txn(), Some(TxnQuery::Locks(_)));
+            state.has_replica_readers |= read.request.context.replica_read.is_some();
             Ok(route)
         });
         let route = match route {
@@ -292,16 +304,18 @@ impl ReadWorker {
                 if matches!(error, Error::NotLeader { .. }) {
                     self.parts.router.send_raft(region_id, RaftMail::Misdirected(region_id));
                 }
-                return request.responder.reply(Err(error));
+                return read.request.responder.reply(Err(error));
             }
         };
         match route {
-            Route::Now(proof) => self.make_ready(now, ConfirmedRead { request, arrived, proof }, view),
+            Route::Now(proof) => {
+                self.make_ready(now, ConfirmedRead { request: read.request, arrived, proof }, view)
+            }
             Route::Behind(index, proof) => {
-                let read = Box::new(ConfirmedRead { request, arrived, proof });
+                let read = Box::new(ConfirmedRead { request: read.request, arrived, proof });
                 self.parts.router.send_apply(region_id, ApplyMail::Await { region_id, index, read });
             }
-            Route::ReadIndex => self.request_read_index(PendingRead { request, arrived }),
+            Route::ReadIndex => self.request_read_index(read),
         }
     }
 
