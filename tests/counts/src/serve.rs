@@ -23,8 +23,10 @@ pub(crate) struct Stream(Arc<Mutex<BatchCommandsResponse>>);
 
 impl Stream {
     pub(crate) fn accept(&self, store: &Store, message: Bytes) -> Result<()> {
-        let (mut proposals, mut reads) = (Vec::new(), Vec::new());
-        for (id, request) in Requests::parse(message)?.decode() {
+        let batch = Requests::parse(message)?;
+        let (mut proposals, mut reads) =
+            (Vec::with_capacity(batch.count()), Vec::with_capacity(batch.count()));
+        for (id, request) in batch.decode() {
             match request?.cmd {
                 Some(Cmd::RawGet(mut it)) => reads.push(ReadRequest {
                     context: store_context(&it.context.take().try_into()?),

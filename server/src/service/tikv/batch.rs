@@ -96,6 +96,7 @@ struct StreamMetrics {
 /// The requests of one message.
 struct Work {
     arrived: Instant,
+    request_count: usize,
     proposals: Vec<Proposal>,
     reads: Vec<ReadRequest>,
     /// The number of requests of each method.
@@ -230,8 +231,13 @@ impl BatchStream {
             self.state = StreamState::Ending(Some(Status::unavailable(text)));
             return;
         }
-        let mut work =
-            Work { arrived: Instant::now(), proposals: Vec::new(), reads: Vec::new(), counts: Vec::new() };
+        let mut work = Work {
+            arrived: Instant::now(),
+            request_count: batch.count(),
+            proposals: Vec::new(),
+            reads: Vec::new(),
+            counts: Vec::new(),
+        };
         for (id, dropped) in batch.take_dropped() {
             self.on_dropped(id, dropped, &mut work);
         }
@@ -247,6 +253,9 @@ impl BatchStream {
         for (method, count) in work.counts {
             counter!(names::SERVER_REQUESTS, "method" => method).increment(count);
         }
+        // Each list has room for the whole message, and may wait in a queue of the store.
+        work.proposals.shrink_to(2 * work.proposals.len());
+        work.reads.shrink_to(2 * work.reads.len());
         if !work.proposals.is_empty() {
             self.store.submit(work.proposals);
         }
@@ -317,6 +326,7 @@ impl BatchStream {
                 };
                 let responder = Responder::for_client(sink, |sink| sink.is_closed(), answer);
                 let proposal = Proposal { context, request, responder };
+                work.proposals.reserve_exact(work.request_count - work.proposals.len());
                 work.proposals.extend(super::guards::pass(
                     &self.process,
                     &self.store,
@@ -352,6 +362,7 @@ impl BatchStream {
                     });
                 };
                 let responder = Responder::for_client(sink, |sink| sink.is_closed(), answer);
+                work.reads.reserve_exact(work.request_count - work.reads.len());
                 work.reads.push(ReadRequest { context, query, responder });
             }
             Err(refusal) => self.sink.push(id, Some(wrap(R::Response::refused(self.gate.refusal(refusal))))),
