@@ -53,12 +53,15 @@ impl Client {
 
     async fn change(&self, mut changes: Vec<Change>, options: TxnOptions) -> Result<Reply> {
         keep_last(&mut changes, |change| &change.0);
-        let batches = batches(changes);
-        let is_one = batches.len() == 1;
+        let mut batches = batches(changes);
+        if batches.len() == 1 {
+            Box::pin(self.commit_batch(batches.remove(0), options)).await?;
+            return Ok(Reply::Written(Outcome::Done));
+        }
         let commits: Vec<_> = batches.into_iter().map(|batch| self.commit_batch(batch, options)).collect();
         let mut commits = stream::iter(commits).buffer_unordered(PLAIN_TXNS_MAX);
         while let Some(committed) = commits.next().await {
-            committed.map_err(Error::from).map_err(|error| if is_one { error } else { partial(&error) })?;
+            committed.map_err(|error| partial(&Error::from(error)))?;
         }
         Ok(Reply::Written(Outcome::Done))
     }
