@@ -6,7 +6,7 @@
 //!
 //! **Invariant:** a read of the first `len` writes has the same result, whatever is appended later.
 
-use std::{hash::BuildHasher, ops::Bound};
+use std::{cmp::Ordering, hash::BuildHasher, ops::Bound};
 
 use bytes::Bytes;
 use engine::{KvBatch, KvOp};
@@ -20,6 +20,10 @@ const WRITE_OVERHEAD_BYTES: usize = 64;
 /// The effect of a write on its key: a value, or `None` for a deletion.
 pub(super) type Written = Option<Bytes>;
 
+/// The first bytes of a key as numbers. A lower head means a lower key. Most comparisons end at the heads, and so neither call
+/// a function nor read the buffer.
+type Head = (u64, u64);
+
 /// Puts and deletes in the order of their arrival. A buffer only grows, so its length names a moment.
 #[derive(Default)]
 pub(super) struct Buffer {
@@ -31,7 +35,7 @@ pub(super) struct Buffer {
     hasher: RandomState,
     /// The place of each key's first write. Only scans need them in order, so only scans move them to `sorted`.
     unsorted: Vec<usize>,
-    sorted: Vec<usize>,
+    sorted: Vec<(Head, usize)>,
 }
 
 impl Buffer {
@@ -95,15 +99,21 @@ impl Buffer {
         len: usize,
     ) -> Option<(Bytes, Written)> {
         debug_assert!(self.is_sorted(len), "a scan would miss the unsorted keys");
-        let is_below = |place: &usize| match (from, is_reverse) {
-            (Bound::Included(key), false) | (Bound::Excluded(key), true) => self.key_at(*place) < key,
-            (Bound::Excluded(key), false) | (Bound::Included(key), true) => self.key_at(*place) <= key,
-            (Bound::Unbounded, _) => is_reverse,
+        let below_count = match (from, is_reverse) {
+            (Bound::Included(key), false) | (Bound::Excluded(key), true) => {
+                self.count(&self.sorted, Ordering::is_lt, key)
+            }
+            (Bound::Excluded(key), false) | (Bound::Included(key), true) => {
+                self.count(&self.sorted, Ordering::is_le, key)
+            }
+            (Bound::Unbounded, false) => 0,
+            (Bound::Unbounded, true) => self.sorted.len(),
         };
-        let (below, above) = self.sorted.split_at(self.sorted.partition_point(is_below));
-        let is_visible = |place: &&usize| **place < len;
-        let place = if is_reverse { below.iter().rfind(is_visible) } else { above.iter().find(is_visible) };
-        let key = self.key_at(*place?);
+        let (below, above) = self.sorted.split_at(below_count);
+        let is_visible = |(_, place): &&(Head, usize)| *place < len;
+        let (_, place) =
+            if is_reverse { below.iter().rfind(is_visible) } else { above.iter().find(is_visible) }?;
+        let key = self.key_at(*place);
         Some((Bytes::copy_from_slice(key), self.find(key, len)?))
     }
 
@@ -112,25 +122,30 @@ impl Buffer {
     }
 
     pub(super) fn sort(&mut self) {
-        self.unsorted = self.in_key_order(self.unsorted.iter());
-        let key_at = |place: &usize| pair_at(&self.writes, *place).0;
-        // A merge from the end by binary search: a pass over all sorted keys would miss the processor's caches with each.
+        let new = self.in_key_order(self.unsorted.iter());
+        self.unsorted.clear();
+        // A merge from the end by binary search, because few keys are new at most scans.
         let mut old_len = self.sorted.len();
-        self.sorted.extend(&self.unsorted);
-        while let Some(place) = self.unsorted.pop() {
-            let (at, shift) = (
-                self.sorted[..old_len].partition_point(|other| key_at(other) < key_at(&place)),
-                self.unsorted.len(),
-            );
+        self.sorted.extend(&new);
+        for (shift, (head, place)) in new.into_iter().enumerate().rev() {
+            let at = self.count(&self.sorted[..old_len], Ordering::is_lt, self.key_at(place));
             self.sorted.copy_within(at..old_len, at + shift + 1);
-            (self.sorted[at + shift], old_len) = (place, at);
+            (self.sorted[at + shift], old_len) = ((head, place), at);
         }
+    }
+
+    /// Returns the number of sorted keys that are below `key`, by this test.
+    fn count(&self, sorted: &[(Head, usize)], is_below: impl Fn(Ordering) -> bool, key: &[u8]) -> usize {
+        let head = head_of(key);
+        sorted.partition_point(|(other, place)| {
+            is_below(other.cmp(&head).then_with(|| self.key_at(*place).cmp(key)))
+        })
     }
 
     /// Returns the last write of each key, in the order of the keys.
     pub(super) fn to_rows(&self) -> WriteBatch {
         let places = self.in_key_order(self.last.iter());
-        let pairs = places.iter().map(|place| pair_at(&self.writes, *place));
+        let pairs = places.iter().map(|(_, place)| pair_at(&self.writes, *place));
         debug_assert!(pairs.clone().is_sorted_by(|left, right| left.0 < right.0), "a key has one last write");
         let mut rows = WriteBatch::with_capacity_bytes(self.size_bytes());
         for (key, value) in pairs {
@@ -142,14 +157,13 @@ impl Buffer {
         rows
     }
 
-    fn in_key_order<'a>(&self, places: impl Iterator<Item = &'a usize>) -> Vec<usize> {
-        // Most comparisons end at the heads, and so neither call a function nor read the buffer.
+    fn in_key_order<'a>(&self, places: impl Iterator<Item = &'a usize>) -> Vec<(Head, usize)> {
         let mut places: Vec<_> = places.map(|place| (head_of(self.key_at(*place)), *place)).collect();
         places.sort_unstable_by_key(|(head, _)| *head);
         for run in places.chunk_by_mut(|left, right| left.0 == right.0) {
             run.sort_by_cached_key(|(_, place)| self.key_at(*place));
         }
-        places.iter().map(|(_, place)| *place).collect()
+        places
     }
 
     fn key_at(&self, place: usize) -> &[u8] {
@@ -157,10 +171,11 @@ impl Buffer {
     }
 }
 
-/// Returns the first bytes of a key as a number. A lower number means a lower key.
-fn head_of(key: &[u8]) -> u128 {
+fn head_of(key: &[u8]) -> Head {
     let padded = || std::array::from_fn(|at| key.get(at).copied().unwrap_or(0));
-    u128::from_be_bytes(key.first_chunk().copied().unwrap_or_else(padded))
+    let bytes: [u8; 16] = key.first_chunk().copied().unwrap_or_else(padded);
+    let (halves, _) = bytes.as_chunks();
+    (u64::from_be_bytes(halves[0]), u64::from_be_bytes(halves[1]))
 }
 
 #[inline(always)]
