@@ -65,6 +65,7 @@ pub struct RocksKv {
     throttle: Arc<Throttle>,
     reclaimer: Reclaimer,
     _prober: Prober,
+    read_options: ReadOptions,
     /// Zero: no value goes to a blob file.
     blob_bytes_min: u64,
     /// Bytes of keys and values that were written before the last finished flush began.
@@ -116,6 +117,7 @@ impl RocksKv {
             staging: Mutex::new(staging),
             intake,
             throttle,
+            read_options: ReadOptions::default(),
             blob_bytes_min: options.blob_bytes_min,
             flushed_bytes: AtomicU64::new(0),
         })
@@ -155,13 +157,11 @@ impl RocksKv {
         }
     }
 
-    fn get_in(&self, key: &[u8], tier: ReadTier) -> Result<Option<Bytes>> {
-        let mut options = ReadOptions::default();
-        options.set_read_tier(tier);
+    fn get_with(&self, key: &[u8], options: &ReadOptions) -> Result<Option<Bytes>> {
         let value = self
             .database
             .db
-            .read_value(key, &options)
+            .read_value(key, options)
             .map_err(|failure| error::of(DiskAction::Read, failure))?;
         Ok(value.map(|value| Bytes::copy_from_slice(&value)))
     }
@@ -179,13 +179,15 @@ impl KvEngine for RocksKv {
 
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>> {
         self.health.check()?;
-        self.intake.find(key).map_or_else(|| self.get_in(key, ReadTier::All), Ok)
+        self.intake.find(key).map_or_else(|| self.get_with(key, &self.read_options), Ok)
     }
 
     fn get_flushed(&self, key: &[u8]) -> Result<Option<Bytes>> {
         self.health.check()?;
         // Writes have no write-ahead log, so for RocksDB the persisted data is that in the table files.
-        self.get_in(key, ReadTier::Persisted)
+        let mut options = ReadOptions::default();
+        options.set_read_tier(ReadTier::Persisted);
+        self.get_with(key, &options)
     }
 
     fn snapshot(&self) -> Box<dyn KvSnapshot> {
