@@ -133,6 +133,9 @@ impl Options {
     /// Returns the options of the KV.
     pub(crate) fn kv(&self) -> Result<rocksdb::Options> {
         let mut options = self.staged()?;
+        // Most reads of a prewrite find no row, and a search of the skip list misses the CPU's caches at each step.
+        options.set_memtable_whole_key_filtering(true);
+        options.set_memtable_prefix_bloom_ratio(0.01);
         options.set_min_blob_size(self.blob_bytes_min);
         options.set_blob_file_size(self.table_bytes);
         options.set_blob_compression_type(DBCompressionType::Lz4);
