@@ -78,3 +78,6 @@ pub(crate) const FAILED_ROUNDS_BEFORE_POSTPONING: u32 = 5;
 /// The largest capacity, in items, that an empty buffer keeps until [`crate::RaftGroup::shrink`]. It is that of a new vector, so
 /// single writes allocate none, and a burst leaves nothing behind.
 pub(crate) const KEPT_ITEMS_MAX: usize = 4;
+
+/// Failed snapshots in a row that are repeated without a pause. Most refusals end within a second, when the receiver has applied a split.
+pub(crate) const QUICK_SNAPSHOT_RETRIES: u8 = 10;

@@ -6,7 +6,10 @@ use types::{Index, Instant, LogPosition, PeerId, Term};
 
 use crate::{
     Behaviour, Echo, Fortification, PeerStatus, Replication,
-    limits::{ANSWER_WAIT_HEARTBEATS, INFLIGHT_APPENDS_MAX, LAGGING_PAUSE_MAX, PROBE_BYTES_MAX},
+    limits::{
+        ANSWER_WAIT_HEARTBEATS, INFLIGHT_APPENDS_MAX, LAGGING_PAUSE_MAX, PROBE_BYTES_MAX,
+        QUICK_SNAPSHOT_RETRIES,
+    },
 };
 
 /// The way in which the leader sends entries to a peer.
@@ -64,8 +67,8 @@ pub(crate) struct Progress {
     pub(crate) has_probed: bool,
     /// True while the peer's store accepts no entries. The peer gets only empty probes.
     pub(crate) is_held: bool,
-    /// The snapshots in a row that the caller has declined to send.
-    withheld_count: u8,
+    /// The snapshots in a row that have failed.
+    failure_count: u8,
     /// The time of the last message that asks for an answer.
     sent_at: Instant,
     /// The time of the last heartbeat.
@@ -79,8 +82,8 @@ pub(crate) struct Progress {
     pub(crate) answered_at: Instant,
     /// The last time at which `match_index` rose.
     matched_at: Instant,
-    /// Until then a probe waits for the peer to install a snapshot that its store has received.
-    installing_until: Instant,
+    /// Until then a probe waits for the peer to install a snapshot that its store has received, or after one that has failed.
+    paused_until: Instant,
     /// The time at which the leader made the message whose answer showed that the peer had lost acknowledged entries.
     /// Zero if there was none.
     forgot_at: Instant,
@@ -136,14 +139,14 @@ impl Progress {
             wants_nudge: false,
             has_probed: false,
             is_held: false,
-            withheld_count: 0,
+            failure_count: 0,
             sent_at: now,
             heartbeat_at: now,
             heartbeat_count: 0,
             heard_at: now,
             answered_at: now,
             matched_at: now,
-            installing_until: Instant::ZERO,
+            paused_until: Instant::ZERO,
             forgot_at: Instant::ZERO,
             echo: Echo::default(),
             fortification: Fortification::default(),
@@ -219,13 +222,9 @@ impl Progress {
     /// A peer that [waits](Progress::is_waiting) gets none once it has answered, because the caller reports the end of the wait.
     pub(crate) fn heartbeat_due(&self, behaviour: &Behaviour, is_quiet: bool, quorum_rests: bool) -> Instant {
         let interval = behaviour.heartbeat_interval;
-        let after_pause = |count: u8| {
-            self.heartbeat_at
-                + interval.saturating_mul(2_u32.saturating_pow(count.into())).min(LAGGING_PAUSE_MAX)
-        };
         let due = match self.fortification {
-            Fortification::Given if self.is_withheld() && self.is_resting() => {
-                after_pause(self.withheld_count - 1)
+            Fortification::Given if self.is_backing_off() && self.is_resting() => {
+                self.paused_until.max(self.heartbeat_at + interval)
             }
             Fortification::Unavailable if is_quiet => Instant::MAX,
             Fortification::Given
@@ -244,7 +243,7 @@ impl Progress {
         if self.is_waiting() && self.heartbeat_count > 0 && self.echo.sent_at >= self.heartbeat_at {
             return Instant::MAX;
         }
-        due.max(after_pause(self.heartbeat_count))
+        due.max(self.heartbeat_at + doubled(interval, self.heartbeat_count))
     }
 
     /// Returns whether the peer's store is reachable, and the peer needs a snapshot or the end of a hold to catch up.
@@ -284,14 +283,14 @@ impl Progress {
 
     /// Returns whether the peer can get no entries, knows the commit of those that it has, and has answered the last message.
     pub(crate) fn is_idle_in_hold(&self, commit: Index) -> bool {
-        (self.is_withheld() || (self.is_held && self.is_waiting()))
+        (self.is_backing_off() || (self.is_held && self.is_waiting()))
             && self.commit_sent >= commit.min(self.match_index)
             && self.echo.sent_at >= self.sent_at
             && !self.wants_heartbeat
     }
 
-    fn is_withheld(&self) -> bool {
-        self.withheld_count > 0 && self.state == ProgressState::Probe { is_paused: true }
+    fn is_backing_off(&self) -> bool {
+        self.failure_count > QUICK_SNAPSHOT_RETRIES && self.state == ProgressState::Probe { is_paused: true }
     }
 
     /// Returns whether the leader expects no answer, so that the peer's silence means nothing.
@@ -407,10 +406,10 @@ impl Progress {
             self.forget(echo, last_index);
             return true;
         }
+        let is_installed = last_index >= self.next_index.prev() && !self.is_backing_off();
         match &mut self.state {
             ProgressState::Probe { is_paused } => {
-                let is_installed = last_index >= self.next_index.prev();
-                if is_installed || now >= self.installing_until {
+                if is_installed || now >= self.paused_until {
                     // Either the probe in flight is lost, or the peer will answer two, which does no harm.
                     *is_paused = false;
                     // A greeting answers nothing: the peer did not exist when the probe came.
@@ -447,7 +446,6 @@ impl Progress {
     pub(crate) fn become_probe(&mut self, next_index: Index) {
         self.state = ProgressState::Probe { is_paused: false };
         self.next_index = next_index;
-        self.withheld_count = 0;
         self.search = None;
         self.clear_inflight();
     }
@@ -459,24 +457,22 @@ impl Progress {
     }
 
     /// Records that the peer's store has received the snapshot, up to `index`, and will install it soon.
-    pub(crate) fn on_snapshot_sent(&mut self, index: Index, installing_until: Instant) {
+    pub(crate) fn on_snapshot_sent(&mut self, index: Index, paused_until: Instant) {
         self.become_probe(self.match_index.max(index).next());
         self.state = ProgressState::Probe { is_paused: true };
-        self.installing_until = installing_until;
-        self.heartbeat_count = 0;
+        self.paused_until = paused_until;
+        (self.heartbeat_count, self.failure_count) = (0, 0);
     }
 
-    /// Records that sending the snapshot failed. The leader asks for another one when the peer answers again.
-    pub(crate) fn on_snapshot_failed(&mut self) {
+    /// Records that sending the snapshot failed. The leader asks for another one when the peer answers again. A cause
+    /// may last, such as a dispute or a faulty disk, so the later attempts wait.
+    pub(crate) fn on_snapshot_failed(&mut self, now: Instant, interval: Duration) {
+        if let Some(count) = self.failure_count.checked_sub(QUICK_SNAPSHOT_RETRIES) {
+            self.paused_until = now + doubled(interval, count);
+        }
+        self.failure_count = self.failure_count.saturating_add(1);
         self.become_probe(self.match_index.next());
         self.state = ProgressState::Probe { is_paused: true };
-    }
-
-    /// Records that the caller sends no snapshot for now. The answer to the next heartbeat asks for one again.
-    pub(crate) fn on_snapshot_withheld(&mut self) {
-        let count = self.withheld_count.saturating_add(1);
-        self.on_snapshot_failed();
-        self.withheld_count = count;
     }
 
     /// Moves every instant for the model check, so that no wait hides a behaviour.
@@ -490,9 +486,9 @@ impl Progress {
         // No peer of the model loses acknowledged entries, so no answer may seem to prove that.
         self.matched_at = moment + Duration::from_secs(1);
         self.inflight.iter_mut().for_each(|inflight| inflight.sent_at = moment);
-        self.installing_until = Instant::ZERO;
+        self.paused_until = Instant::ZERO;
         self.echo.sent_at = Instant::ZERO;
-        self.heartbeat_count = 0;
+        (self.heartbeat_count, self.failure_count) = (0, 0);
     }
 
     /// Checks the invariants.
@@ -507,6 +503,7 @@ impl Progress {
 
     fn become_replicate(&mut self, match_index: Index) {
         self.state = ProgressState::Replicate;
+        self.failure_count = 0;
         self.next_index = match_index.next();
         self.search = None;
         self.clear_inflight();
@@ -517,5 +514,30 @@ impl Progress {
         self.inflight_bytes = 0;
         self.wants_nudge = false;
         self.has_probed = false;
+    }
+}
+
+fn doubled(interval: Duration, count: u8) -> Duration {
+    interval.saturating_mul(2_u32.saturating_pow(count.into())).min(LAGGING_PAUSE_MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn failing_snapshots_back_off_although_the_peer_answers_every_heartbeat() {
+        let (interval, mut attempts) = (Duration::from_millis(100), Vec::new());
+        let mut progress = Progress::new(PeerId(2), Index(1), Instant::ZERO);
+        for step in 0..110 {
+            let now = Instant::ZERO + interval * step;
+            progress.on_heartbeat_answered(now, Echo::default(), Index(0), interval);
+            if progress.append_bytes_max(1, 1).is_some() {
+                attempts.push(step);
+                progress.become_snapshot();
+                progress.on_snapshot_failed(now, interval);
+            }
+        }
+        assert_eq!(attempts[10..], [10, 11, 13, 17, 25, 41, 71, 101]);
     }
 }

@@ -26,17 +26,6 @@ impl RaftGroup {
         }
     }
 
-    /// Declines a snapshot that a Ready has asked for, for a reason that may last. The leader asks again after pauses that double,
-    /// also if its quorum needs this peer.
-    pub fn withhold_snapshot(&mut self, now: Instant, peer: PeerId) {
-        if let RoleState::Leader(leader) = &mut self.role
-            && let Some(progress) = leader.find(peer).filter(|progress| progress.is_in_snapshot())
-        {
-            progress.on_snapshot_withheld();
-            self.update_rest(now);
-        }
-    }
-
     /// Returns whether a peer waits for its snapshot or for the end of a hold, so that its silence means nothing.
     #[must_use]
     pub fn is_waiting(&self, peer: PeerId) -> bool {

@@ -234,7 +234,9 @@ impl RaftGroup {
                 SnapshotOutcome::Sent(index) => {
                     progress.on_snapshot_sent(index.min(last_index), installing_until);
                 }
-                SnapshotOutcome::Failed => progress.on_snapshot_failed(),
+                SnapshotOutcome::Failed => {
+                    progress.on_snapshot_failed(now, self.options.behaviour.heartbeat_interval)
+                }
             }
             self.update_rest(now);
         }

@@ -46,7 +46,6 @@ pub(crate) trait Context: Replica + Members {
     /// Keeps Raft from accepting the offered snapshot later.
     fn withdraw_snapshot(&mut self);
     fn report_snapshot(&mut self, now: Instant, to: PeerId, outcome: raft::SnapshotOutcome);
-    fn withhold_snapshot(&mut self, now: Instant, to: PeerId);
     /// Takes the descriptor that the applier has written.
     fn set_region(&mut self, region: Arc<Region>);
     fn contact_mut(&mut self) -> &mut LastHeard;

@@ -69,10 +69,6 @@ impl Context for Peer {
         self.group.report_snapshot(now, to, outcome);
     }
 
-    fn withhold_snapshot(&mut self, now: Instant, to: PeerId) {
-        self.group.withhold_snapshot(now, to);
-    }
-
     fn set_region(&mut self, region: Arc<Region>) {
         self.region = Some(region);
     }

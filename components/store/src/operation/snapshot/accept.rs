@@ -73,7 +73,7 @@ pub(in crate::operation) fn send_snapshot(
     out: &mut RoundOutput,
 ) {
     if peer.is_quarantined() || peer.keeps_copy_of(to) {
-        peer.withhold_snapshot(now, to);
+        peer.report_snapshot(now, to, raft::SnapshotOutcome::Failed);
     } else if let Some(to) = peer.find_identity(to) {
         let (from, term) = (peer.me(), peer.group().term());
         let is_repair = peer.lacks_copies(now);
