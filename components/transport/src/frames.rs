@@ -117,8 +117,12 @@ impl FrameMaker {
 
     /// Takes messages for one frame. Messages that cannot be sent at all are dropped.
     fn collect(&mut self) -> Vec<wire::StoreMessage> {
-        let small = self.pending.iter().map(size_of).filter(|size| *size <= BATCH_ITEM_BYTES_MAX);
-        let mut batch = codec::Batch::with_capacity(FRAME_BYTES_MAX.min(small.sum()));
+        let fitting = self.pending.iter().map(size_of).scan(FRAME_BYTES_MAX, |room, size| {
+            *room = room.checked_sub(size)?;
+            Some(size)
+        });
+        let mut batch =
+            codec::Batch::with_capacity(fitting.filter(|size| *size <= BATCH_ITEM_BYTES_MAX).sum());
         let (mut messages, mut count) = (Vec::new(), 0);
         let (mut bytes, mut dropped_bytes, mut own_bytes) = (0, 0, 0);
         // Messages in the batch are dropped in place, because taking one out copies it.
