@@ -8,7 +8,7 @@ use std::{
 
 use anyhow::{Context, Result, ensure};
 use clap::builder::PossibleValuesParser;
-use tests::results;
+use tests::results::{self, Origin};
 use tokio::{
     io::{AsyncBufReadExt, BufReader},
     process::Command,
@@ -56,6 +56,9 @@ pub(crate) struct Options {
     /// The program of tests/clients/go/puts, which `make clients` builds.
     #[arg(long, default_value = "target/clients/go-puts")]
     go: PathBuf,
+    /// Write the main figures into benchmarks.md.
+    #[arg(long)]
+    publish: bool,
 }
 
 #[derive(Clone, Copy, PartialEq)]
@@ -75,6 +78,7 @@ type Run = Vec<(&'static str, f64)>;
 pub(crate) async fn measure(options: &Options) -> Result<()> {
     let is_chosen = |name: &str| options.loads.is_empty() || options.loads.iter().any(|it| it == name);
     ensure!(!is_chosen("go") || options.go.exists(), "no {}: run `make clients`", options.go.display());
+    let mut summary = header("load | figure | reference | candidate | ratio | least to most");
     for (name, load) in LOADS.into_iter().filter(|(name, _)| is_chosen(name)) {
         let pairs = run_pairs(options, load).await.context(name)?;
         let mut table = header(&format!("{name} | reference | candidate | ratio | least to most"));
@@ -90,8 +94,25 @@ pub(crate) async fn measure(options: &Options) -> Result<()> {
             ]);
         }
         println!("{}", results::markdown(&table));
+        let published = table.into_iter().filter(|row| is_published(name, &row[0]));
+        summary.extend(published.map(|row| [vec![name.to_owned()], row].concat()));
+    }
+    if options.publish {
+        let origin =
+            Origin { run_count: options.pairs, ..systems::own_origin(systems::own_command()).await? };
+        systems::publish(systems::PAGE.as_ref(), "versus", &origin, &summary)?;
     }
     Ok(())
+}
+
+fn is_published(load: &str, figure: &str) -> bool {
+    match load {
+        "one-client" => figure.starts_with("p50"),
+        "half" => figure.starts_with("p99"),
+        "idle" => figure.starts_with("bytes"),
+        "put-1000" => figure.contains("CPU") || figure == "per second",
+        _ => figure.starts_with("stores"),
+    }
 }
 
 async fn run_pairs(options: &Options, load: Load) -> Result<Vec<[Run; 2]>> {
