@@ -152,5 +152,6 @@ fn a_put_in_a_steady_round_makes_few_allocations() {
         (allocation_count() - before) / (5 * regions.len())
     };
     let [_, steady] = [count_rounds(), count_rounds()];
-    assert!(steady <= 80, "a put makes {steady} allocations");
+    println!("{steady} allocations");
+    assert!(steady <= 68, "a put makes {steady} allocations");
 }
