@@ -263,8 +263,8 @@ impl Dispatcher {
                 continue;
             }
             self.next_due.set(due);
-            // Without room for another request, the dispatcher wakes when one ends.
-            let until = self.started + if has_room { due } else { drain_end };
+            // A request that ends wakes the dispatcher only if the next one is overdue.
+            let until = self.started + if due > now { due } else { drain_end };
             tokio::select! {
                 () = self.wake.notified() => {}
                 () = sleep_until(until) => {}
