@@ -34,6 +34,7 @@ const LOADS: [(&str, Load); 12] = [
     ("idle", Load::Idle),
 ];
 
+const TABLE: &str = "versus";
 const IDLE_REGION_COUNT: usize = 10_000;
 /// The time in which the allocator returns the pages that a start has freed.
 const SETTLING: Duration = Duration::from_secs(5);
@@ -78,6 +79,9 @@ type Run = Vec<(&'static str, f64)>;
 pub(crate) async fn measure(options: &Options) -> Result<()> {
     let is_chosen = |name: &str| options.loads.is_empty() || options.loads.iter().any(|it| it == name);
     ensure!(!is_chosen("go") || options.go.exists(), "no {}: run `make clients`", options.go.display());
+    if options.publish {
+        results::check_place(systems::PAGE.as_ref(), TABLE)?;
+    }
     let mut summary = header("load | figure | reference | candidate | ratio | least to most");
     for (name, load) in LOADS.into_iter().filter(|(name, _)| is_chosen(name)) {
         let pairs = run_pairs(options, load).await.context(name)?;
@@ -100,7 +104,7 @@ pub(crate) async fn measure(options: &Options) -> Result<()> {
     if options.publish {
         let origin =
             Origin { run_count: options.pairs, ..systems::own_origin(systems::own_command()).await? };
-        systems::publish(systems::PAGE.as_ref(), "versus", &origin, &summary)?;
+        systems::publish(systems::PAGE.as_ref(), TABLE, &origin, &summary)?;
     }
     Ok(())
 }
