@@ -25,7 +25,8 @@ use crate::{
 /// that runs again tells later: see [`Client::begin`].
 ///
 /// In a cluster of `sheaf init --keys txn` each request is a transaction. There no value expires, and [`Client::begin`] is
-/// refused. For transactions of several requests, see [`Client::transact`].
+/// refused. For transactions of several requests, see [`Client::transact`]. In a cluster with keyspaces, call
+/// [`Client::in_keyspace`] first.
 ///
 /// ```no_run
 /// # async fn example() -> client::Result<()> {
@@ -301,30 +302,29 @@ impl Client {
 
     /// Returns the region that holds a key now, with its peers, as placement knows it.
     pub async fn find_region(&self, key: impl Into<Bytes>) -> Result<Region> {
-        let mode = self.key_mode();
-        Ok(mode.named_region(self.driver.find_region(mode.stored_bound(key.into())).await?))
+        Ok(self.named_region(self.driver.find_region(self.stored_bound(key.into())).await?))
     }
 
     /// Returns the regions that hold keys of a range, in order and without gaps, with their known leaders. It returns
     /// at most some thousand regions; call it again from the last end key for more.
     pub async fn regions(&self, range: KeyRange) -> Result<Vec<(Region, Option<PeerIdentity>)>> {
-        let mode = self.key_mode();
-        let regions = self.driver.regions(mode.stored_range(range)).await?;
-        Ok(regions.into_iter().map(|(region, leader)| (mode.named_region(region), leader)).collect())
+        let regions = self.driver.regions(self.stored_range(range)).await?;
+        Ok(regions.into_iter().map(|(region, leader)| (self.named_region(region), leader)).collect())
     }
 
     /// Splits regions so that one begins at each of these keys. Keys at which a region already begins count as
     /// finished, so the call can be repeated for the rest.
     pub async fn split(&self, keys: impl IntoIterator<Item = impl Into<Bytes>>) -> Result<Split> {
-        self.driver
-            .split(keys.into_iter().map(|key| self.key_mode().stored_bound(key.into())).collect())
-            .await
+        self.driver.split(keys.into_iter().map(|key| self.stored_bound(key.into())).collect()).await
     }
 
     /// Carries out any work, for callers that generate it. The other methods use this, too.
     pub async fn run(&self, work: Work) -> Result<Reply> {
-        if self.key_mode() == KeyMode::Txn && !matches!(work, Work::Txn(_)) {
+        if self.is_transactional() && !matches!(work, Work::Txn(_)) {
             return Box::pin(self.run_as_transactions(work, TxnOptions::default())).await;
+        }
+        if let Some(part) = self.driver.keyspace {
+            return Box::pin(self.run_in_keyspace(part, work)).await;
         }
         self.driver.run(work, self.session.clone()).await
     }
@@ -354,7 +354,12 @@ impl Client {
         assert!(work.is_write(), "a read can be repeated as it is");
         let policy = RetryPolicy { has_sessions: true, ..self.driver.retry_policy() };
         Write {
-            execution: Execution::new(self.driver.clone(), work, policy, self.session.clone()),
+            execution: Execution::new(
+                self.driver.clone(),
+                self.stored_work(work),
+                policy,
+                self.session.clone(),
+            ),
             reply: None,
         }
     }

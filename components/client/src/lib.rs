@@ -19,6 +19,8 @@ mod error;
 #[cfg(feature = "grpc")]
 mod grpc;
 #[cfg(feature = "grpc")]
+mod keyspace;
+#[cfg(feature = "grpc")]
 mod kv;
 pub mod limits;
 #[cfg(feature = "grpc")]
@@ -46,7 +48,7 @@ pub use loader::Loader;
 #[cfg(feature = "grpc")]
 pub use txn::{Heart, Transaction};
 pub use types::{
-    Answer, ClusterId, CompareAndSwap, Epoch, KeyMode, KeyRange, Outcome, Pair, PeerId, PeerIdentity,
-    PeerRole, Region, RegionId, Scan, SessionRefusal, StoreId,
+    Answer, ClusterId, CompareAndSwap, Epoch, KeyMode, KeyRange, KeyspacePart, Outcome, Pair, PeerId,
+    PeerIdentity, PeerRole, Region, RegionId, Scan, SessionRefusal, StoreId,
     txn::{KeyError, Timestamp},
 };

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tokio::task::AbortHandle;
 use types::{
-    Instant, KeyMode,
+    Instant, KeyMode, KeyspacePart,
     txn::{Heartbeat, Timestamp, TxnCommand},
 };
 
@@ -75,9 +75,11 @@ impl Client {
         }
     }
 
-    /// Begins a transaction. The cluster needs `sheaf init --keys txn` or `keyspaces`.
+    /// Begins a transaction. The cluster needs `sheaf init --keys txn` or `keyspaces`. The keyspace of
+    /// [`Client::in_keyspace`] overrides that of the options.
     pub async fn begin_transaction(&self, options: TxnOptions) -> TxnResult<Transaction> {
-        Transaction::begin(self.clone(), options).await
+        let keyspace = self.driver.keyspace.map(KeyspacePart::id).or(options.keyspace);
+        Transaction::begin(self.clone(), TxnOptions { keyspace, ..options }).await
     }
 }
 

@@ -1,6 +1,11 @@
 //! The keyspaces of a cluster. A key names its keyspace by number, and stock clients look that number up by name.
 
-use crate::{ClusterSettings, Feature, KeyMode, KeyRange};
+use bytes::Bytes;
+
+use crate::{
+    ClusterSettings, Feature, KeyMode, KeyRange,
+    memcomparable::{decode_key, encode_key},
+};
 
 /// The bounds of the list, which every store receives once a second.
 const KEYSPACES_MAX: usize = 1_000;
@@ -11,6 +16,10 @@ pub struct Keyspace {
     pub id: u32,
     pub name: String,
 }
+
+/// The raw keys of a keyspace, or its keys of transactions. The two are separate ranges.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct KeyspacePart([u8; 4]);
 
 impl Keyspace {
     /// A key has three bytes for the number.
@@ -23,7 +32,71 @@ impl Keyspace {
     pub fn stored_ranges(id: u32) -> [KeyRange; 2] {
         let [_, high, middle, low] = id.to_be_bytes();
         [Keyspace::RAW_PREFIX, KeyMode::TXN_PREFIX]
-            .map(|kind| KeyMode::Keyspaces.stored_range(KeyRange::with_prefix(&[kind, high, middle, low])))
+            .map(|kind| KeyspacePart([kind, high, middle, low]).stored_range(&KeyRange::ALL))
+    }
+}
+
+impl KeyspacePart {
+    /// Returns the raw keys under a number.
+    ///
+    /// # Panics
+    ///
+    /// If the number is above [`Keyspace::ID_MAX`].
+    #[must_use]
+    pub fn raw(id: u32) -> KeyspacePart {
+        KeyspacePart::new(Keyspace::RAW_PREFIX, id)
+    }
+
+    /// Returns the keys of transactions under a number. It panics like [`KeyspacePart::raw`].
+    #[must_use]
+    pub fn txn(id: u32) -> KeyspacePart {
+        KeyspacePart::new(KeyMode::TXN_PREFIX, id)
+    }
+
+    fn new(kind: u8, id: u32) -> KeyspacePart {
+        assert!(id <= Keyspace::ID_MAX, "the number of a keyspace has at most 24 bits");
+        let [_, high, middle, low] = id.to_be_bytes();
+        KeyspacePart([kind, high, middle, low])
+    }
+
+    #[must_use]
+    pub fn id(self) -> u32 {
+        u32::from_be_bytes(self.0) & Keyspace::ID_MAX
+    }
+
+    #[must_use]
+    pub fn is_txn(self) -> bool {
+        self.0[0] == KeyMode::TXN_PREFIX
+    }
+
+    /// Returns an application's key behind its kind and keyspace, as API V2 sends it.
+    #[must_use]
+    pub fn full_key(self, key: &[u8]) -> Bytes {
+        [&self.0[..], key].concat().into()
+    }
+
+    /// Returns an application's key as stores keep it.
+    #[must_use]
+    pub fn stored_key(self, key: &[u8]) -> Bytes {
+        encode_key(&self.full_key(key))
+    }
+
+    /// Returns an application's range as stores keep it. An open bound ends with the keyspace.
+    #[must_use]
+    pub fn stored_range(self, range: &KeyRange) -> KeyRange {
+        let end_key = if range.end_key.is_empty() {
+            encode_key(&KeyRange::with_prefix(&self.0).end_key)
+        } else {
+            self.stored_key(&range.end_key)
+        };
+        KeyRange { start_key: self.stored_key(&range.start_key), end_key }
+    }
+
+    /// Returns a stored key as the application knows it. A key outside of the keyspace becomes an open bound.
+    #[must_use]
+    pub fn user_key(self, stored: &[u8]) -> Bytes {
+        let own = decode_key(stored).filter(|key| key.starts_with(&self.0));
+        own.map(|key| key.slice(self.0.len()..)).unwrap_or_default()
     }
 }
 
@@ -78,6 +151,21 @@ impl ClusterSettings {
 mod tests {
     use super::*;
     use crate::ClusterVersion;
+
+    #[test]
+    fn each_key_lies_in_its_own_part_only() {
+        let ids = [0, 1, 255, 256, Keyspace::ID_MAX];
+        let parts = [ids.map(KeyspacePart::raw), ids.map(KeyspacePart::txn)].concat();
+        for (part, key) in
+            parts.iter().flat_map(|part| [&b"\0"[..], b"user", &[0xff; 20]].map(|key| (part, key)))
+        {
+            let stored = part.stored_key(key);
+            for other in &parts {
+                assert_eq!(other.stored_range(&KeyRange::ALL).contains_key(&stored), other == part);
+                assert_eq!(other.user_key(&stored), if other == part { key } else { &[] });
+            }
+        }
+    }
 
     #[test]
     fn names_and_numbers_are_unique_and_bounded() {

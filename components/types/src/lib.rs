@@ -56,7 +56,7 @@ pub use fitness::{Fault, Reason, Unfitness};
 pub use goal::Goal;
 pub use id::{ClusterId, Incarnation, Index, OtherCluster, PeerId, RegionId, StoreId, Term};
 pub use instant::{Instant, WallTime};
-pub use keyspace::Keyspace;
+pub use keyspace::{Keyspace, KeyspacePart};
 pub use links::Links;
 pub use merge::{MergeCommand, MergeStep, RegionCommand};
 pub use pacer::Pacer;

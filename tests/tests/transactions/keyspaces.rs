@@ -1,17 +1,20 @@
 //! Applications that share a cluster through keyspaces.
 
 use anyhow::{Result, ensure};
-use client::{KeyMode, TxnOptions};
+use client::{Bytes, KeyMode, KeyRange, KeyspacePart, TxnOptions};
 use serde_json::json;
 use tests::{Cluster, Options, eventually};
 use tikv_client::{Config, TransactionClient};
 
 use super::TIMEOUT;
 
+async fn start() -> Result<Cluster> {
+    Cluster::start(Options { stores: 1, keys: KeyMode::Keyspaces, ..Options::default() }).await
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn stock_clients_find_their_keys_by_name_also_after_a_restart() -> Result<()> {
-    let mut cluster =
-        Cluster::start(Options { stores: 1, keys: KeyMode::Keyspaces, ..Options::default() }).await?;
+    let mut cluster = start().await?;
     let mut txn = cluster
         .client()
         .await?
@@ -51,6 +54,29 @@ async fn stock_clients_find_their_keys_by_name_also_after_a_restart() -> Result<
         assert_eq!(txn.get("owner".to_owned()).await?, is_written.then(|| name.into()));
         txn.put("owner".to_owned(), name).await?;
         txn.commit().await?;
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_client_in_a_keyspace_has_its_own_keys_across_pages_and_regions() -> Result<()> {
+    let cluster = start().await?;
+    let (all, mut written) = (cluster.client().await?, Vec::new());
+    for part in [KeyspacePart::raw(1), KeyspacePart::raw(2), KeyspacePart::txn(1)] {
+        let client = all.in_keyspace(part)?;
+        let pairs: Vec<_> =
+            (0..1_500).map(|at| (Bytes::from(format!("user/{at:04}")), part.full_key(b""))).collect();
+        client.batch_put(pairs.clone()).await?;
+        client.split(["user/1400"]).await?;
+        written.push((client, pairs));
+    }
+    for (client, pairs) in written {
+        ensure!(client.scan(KeyRange::ALL, u32::MAX).await? == pairs);
+        ensure!(client.scan_reverse(KeyRange::ALL, u32::MAX).await?.iter().eq(pairs.iter().rev()));
+        ensure!(client.batch_get(["user/1399", "user/1400"]).await? == pairs[1_399..=1_400]);
+        assert_eq!(client.find_region("z").await?.range, KeyRange::new("user/1400", ""));
+        client.delete_range(KeyRange::new("user/0010", "")).await?;
+        assert_eq!(client.checksum(KeyRange::ALL).await?.total_pairs, 10);
     }
     Ok(())
 }

@@ -80,6 +80,24 @@ impl Work {
         !matches!(self, Work::CompareAndSwap(_))
     }
 
+    /// Changes the keys and ranges of raw work. The step of a transaction stays as it is.
+    #[cfg(feature = "grpc")]
+    pub(crate) fn change_raw_keys(&mut self, on_key: impl Fn(&mut Bytes), on_range: impl Fn(&mut KeyRange)) {
+        match self {
+            Work::Get { key }
+            | Work::KeyTtl { key }
+            | Work::Delete { key }
+            | Work::Put(Pair { key, .. })
+            | Work::CompareAndSwap(CompareAndSwap { key, .. }) => on_key(key),
+            Work::BatchGet { keys } | Work::BatchDelete { keys } => keys.iter_mut().for_each(on_key),
+            Work::BatchPut { pairs } => pairs.iter_mut().for_each(|pair| on_key(&mut pair.key)),
+            Work::Scan(Scan { range, .. }) | Work::Checksum { range } | Work::DeleteRange { range } => {
+                on_range(range)
+            }
+            Work::Txn(_) => {}
+        }
+    }
+
     /// Sorts the keys, so that they can be divided into regions. Of pairs with the same key only the last stays: a cut
     /// between them would make two calls, which may take effect in any order.
     pub(super) fn sort(&mut self) {

@@ -139,13 +139,23 @@ fn txn_reply(response: ResponseCmd) -> CallResult {
     Ok((reply, None))
 }
 
-/// Gives the keys of a loader's write the form that API V2 has on the wire.
+/// Gives stored raw keys the form that API V2 has on the wire.
 fn decode_keys(work: &mut Work) {
-    let decode = memcomparable::decode_in_place;
-    if let Work::BatchPut { pairs } = work {
-        pairs.iter_mut().for_each(|pair| decode(&mut pair.key));
-    } else if let Work::DeleteRange { range } = work {
-        [&mut range.start_key, &mut range.end_key].into_iter().for_each(decode);
+    work.change_raw_keys(memcomparable::decode_in_place, |range| {
+        // A scan continues at its last key with a zero byte appended, which is no encoding.
+        if let Some(last_key) = range.start_key.strip_suffix(&[0])
+            && memcomparable::decode_key(last_key).is_some()
+        {
+            range.start_key = memcomparable::next_key(last_key);
+        }
+        memcomparable::decode_range(range);
+    });
+}
+
+/// Gives the raw keys in an answer of API V2 their stored form.
+pub(super) fn encode_keys(result: &mut CallResult) {
+    if let Ok((Reply::Read(Answer::Pairs(pairs)), _)) = result {
+        pairs.iter_mut().for_each(|(key, _)| *key = memcomparable::encode_key(key));
     }
 }
 

@@ -28,7 +28,7 @@ pub use net::Credentials;
 use parking_lot::{Mutex, RwLock};
 pub use placement::Split;
 use tokio::time::{Instant, sleep, timeout};
-use types::{ClusterId, KeyMode, KeyRange, PeerIdentity, Region, StoreId, txn::Timestamp};
+use types::{ClusterId, KeyMode, KeyRange, KeyspacePart, PeerIdentity, Region, StoreId, txn::Timestamp};
 
 use self::{link::Link, lookups::Routing, placement::Placement, timestamps::Timestamps};
 use crate::{
@@ -66,7 +66,9 @@ pub(crate) struct Driver {
     stores: RwLock<BTreeMap<StoreId, Vec<Arc<Link>>>>,
     /// Distributes calls over the streams of a store.
     turn: AtomicUsize,
-    /// True for a [`crate::Loader`] of a cluster with keyspaces.
+    /// The keyspace of [`crate::Client::in_keyspace`].
+    pub(crate) keyspace: Option<KeyspacePart>,
+    /// True if raw requests use API V2: in a keyspace, and for a [`crate::Loader`] of a cluster with keyspaces.
     pub(crate) has_keyspaces: bool,
     /// The owner of the restore for which a [`crate::Loader`] writes, or zero.
     pub(crate) owner: u64,
@@ -140,10 +142,26 @@ impl Driver {
             timestamps: Timestamps::default(),
             stores: RwLock::default(),
             turn: AtomicUsize::new(0),
+            keyspace: None,
             has_keyspaces: false,
             owner: 0,
             has_deadlines: true,
         })
+    }
+
+    /// Returns a driver for one keyspace, which shares this one's knowledge of regions.
+    pub(crate) fn in_keyspace(&self, part: KeyspacePart) -> Driver {
+        Driver {
+            options: self.options.clone(),
+            placement: Arc::clone(&self.placement),
+            timestamps: Timestamps::default(),
+            routing: Arc::clone(&self.routing),
+            stores: RwLock::default(),
+            turn: AtomicUsize::new(0),
+            keyspace: Some(part),
+            has_keyspaces: !part.is_txn(),
+            ..*self
+        }
     }
 
     /// Returns the cluster that it speaks to.
@@ -314,9 +332,14 @@ impl Driver {
             || (matches!(call.work, Work::Txn(_)) && self.key_mode() == KeyMode::Keyspaces);
         let message =
             message::encode(call, attempt, self.cluster_id(), terms.timeout, has_keyspaces, self.owner)?;
-        link.call(message, terms)
+        let mut result = link
+            .call(message, terms)
             .await
-            .unwrap_or_else(|_| Err(CallError::Unanswered("the client is closed".to_owned())))
+            .unwrap_or_else(|_| Err(CallError::Unanswered("the client is closed".to_owned())));
+        if self.has_keyspaces {
+            message::encode_keys(&mut result);
+        }
+        result
     }
 
     fn link(&self, store_id: StoreId) -> Arc<Link> {
