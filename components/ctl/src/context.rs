@@ -25,7 +25,7 @@ pub const CERTS_VARIABLE: &str = "SHEAF_CERTS";
 pub const CLUSTER_ID_VARIABLE: &str = "SHEAF_CLUSTER_ID";
 
 /// The time for which one store may be silent: `init` may be passed on, and wait for a store that is being opened.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(15);
+pub(crate) const ANSWER_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The time for an answer that a store gathers from the others. Only that store sees their progress, and times them out. If it
 /// falls silent itself, its connection ends.

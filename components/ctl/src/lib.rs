@@ -34,6 +34,7 @@ mod init;
 mod key;
 mod key_format;
 mod keyspace;
+mod keyspace_args;
 mod lines;
 mod links;
 mod lock;
@@ -70,7 +71,8 @@ pub use self::{
     generate::{Verb as Generate, generate},
     identity::check_cluster,
     init::{Keys, init},
-    key::{delete_prefix, restore_keys},
+    key::{delete_prefix, delete_prefix_in, restore_keys},
+    keyspace_args::KeyspaceArgs,
     moment::Moment,
     output::Output,
     print::{print_error, print_line},

@@ -2,16 +2,18 @@
 
 use std::collections::BTreeSet;
 
+use client::Bytes;
 use proto::{
     admin::VitalsRequest,
     placement::{ChangeSettings, Grant, rehearse::Change},
 };
 use serde_json::json;
-use types::{AccessRole, Rights};
+use types::{AccessRole, KeyspacePart, Rights};
 
 use crate::{
     Changing, Code, Context, Failure, Result,
     key_format::KeyFormat,
+    keyspace_args::{KeyspaceArgs, settings_of},
     output::{Answer, Reading},
     print_error, print_line,
     table::{Column::Left, Table},
@@ -40,6 +42,8 @@ pub enum Verb {
         #[command(flatten)]
         prefixes: Prefixes,
         #[command(flatten)]
+        keyspace: KeyspaceArgs,
+        #[command(flatten)]
         changing: Changing,
     },
     /// Revoke all rights of a name, and close its connections.
@@ -63,8 +67,13 @@ pub struct Prefixes {
 pub(crate) async fn run(verb: Verb) -> Result<Code> {
     match verb {
         Verb::List { reading } => reading.show(list).await,
-        Verb::Grant { name, role, prefixes, changing } => {
-            grant(&changing, &name, prefixes.rights(AccessRole::named(&role))?).await
+        Verb::Grant { name, role, prefixes, keyspace, changing } => {
+            let parts = if keyspace.is_named() {
+                keyspace.parts(&settings_of(&changing.endpoints.context()?.status().await?))?
+            } else {
+                Vec::new()
+            };
+            grant(&changing, &name, prefixes.rights(AccessRole::named(&role), &parts)?).await
         }
         Verb::Revoke { name, changing } => grant(&changing, &name, Rights::default()).await,
     }
@@ -147,10 +156,17 @@ pub(crate) fn described(rights: &Rights) -> String {
 }
 
 impl Prefixes {
-    pub(crate) fn rights(&self, role: Option<AccessRole>) -> Result<Rights> {
+    /// Returns a role that is limited to the prefixes. With `parts`, they apply in each, and no prefix means all of its keys.
+    pub(crate) fn rights(&self, role: Option<AccessRole>, parts: &[KeyspacePart]) -> Result<Rights> {
         let parse = |text: &String| {
             KeyFormat::Text.parse(text).map(Into::into).map_err(|reason| Failure::new(Code::Usage, reason))
         };
-        Ok(Rights { role, prefixes: self.prefix.iter().map(parse).collect::<Result<_>>()? })
+        let mut prefixes: Vec<Bytes> = self.prefix.iter().map(parse).collect::<Result<_>>()?;
+        if !parts.is_empty() {
+            let own = if prefixes.is_empty() { vec![Bytes::new()] } else { prefixes };
+            prefixes =
+                parts.iter().flat_map(|part| own.iter().map(move |prefix| part.full_key(prefix))).collect();
+        }
+        Ok(Rights { role, prefixes })
     }
 }

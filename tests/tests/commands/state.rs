@@ -49,7 +49,7 @@ impl State {
             .into_inner();
         let stores = status.stores.iter().filter_map(|view| view.store.as_ref());
         let client = cluster.client().await?;
-        // `sheaf key` does not work with keyspaces.
+        // No client reads the keys of all keyspaces.
         let sum = if client.key_mode() == KeyMode::Keyspaces {
             None
         } else {

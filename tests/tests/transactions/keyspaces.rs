@@ -80,3 +80,64 @@ async fn a_client_in_a_keyspace_has_its_own_keys_across_pages_and_regions() -> R
     }
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn commands_take_the_keys_of_an_application() -> Result<()> {
+    let cluster = start().await?;
+    cluster.sheaf("keyspace create shop --yes", 0).await?;
+    for (kind, part) in [("raw", KeyspacePart::raw(1)), ("txn", KeyspacePart::txn(1))] {
+        let run = async |line: &str, code| {
+            let ended = cluster.sheaf(&format!("{line} --keyspace shop --kind {kind}"), code).await;
+            ended.map(|ended| ended.output)
+        };
+        let file = cluster.folder().join(kind).display().to_string();
+        run("key get user/900", 4).await?;
+        run(&format!("key put user/900 {kind} --if-absent --yes"), 0).await?;
+        run("key put user/100 first --yes", 0).await?;
+        run("region split --at user/500 --yes", 0).await?;
+        let stored = part.stored_key(b"user/900");
+        let id = cluster.client().await?.find_region(stored.clone()).await?.id.0;
+        ensure!(run("region find user/900", 0).await?.starts_with(&format!("region {id} ")));
+        ensure!(!run("region find user/100", 0).await?.starts_with(&format!("region {id} ")));
+        for key in [part.full_key(b"user/900"), stored] {
+            assert_eq!(cluster.json(&format!("region find {}", key.escape_ascii()), 0).await?["id"], id);
+        }
+        ensure!(run("region list --prefix user/", 0).await?.starts_with("2 regions"));
+        ensure!(run("region map --from user/6", 0).await?.starts_with("1 of "));
+        run(&format!("key export --out {file}"), 0).await?;
+        ensure!(run("key delete --prefix user/ --yes", 0).await?.contains("Deleted 2 keys"));
+        ensure!(run("key count", 0).await?.starts_with("0 keys"));
+        run(&format!("key import {file} --yes"), 0).await?;
+        assert_eq!(run("key get user/900 --raw", 0).await?, kind);
+        ensure!(
+            run("key scan --limit 1", 0)
+                .await?
+                .contains(&format!("--from='user/900' --keyspace=shop --kind {kind}"))
+        );
+    }
+    for line in ["key scan", "key export", "region find user/900"] {
+        ensure!(cluster.sheaf(line, 5).await?.error.contains("--keyspace"), "{line}");
+    }
+    ensure!(cluster.sheaf("key count --keyspace shop", 0).await?.error.contains("--kind txn"));
+    cluster.sheaf("region list --keyspace tax", 4).await.map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_client_can_be_limited_to_a_keyspace() -> Result<()> {
+    let options = Options { stores: 1, keys: KeyMode::Keyspaces, has_tls: true, ..Options::default() };
+    let cluster = Cluster::start(options).await?;
+    cluster.sheaf("keyspace create shop --yes", 0).await?;
+    cluster.cert("client app --keyspace 0")?;
+    let put = async |words: &str, code| {
+        for kind in ["raw", "txn"] {
+            cluster.sheaf_as("app", &format!("key put {words} --kind {kind} --yes"), code).await?;
+        }
+        anyhow::Ok(())
+    };
+    put("a/1 v --keyspace DEFAULT", 0).await?;
+    put("a/1 v --keyspace shop", 5).await?;
+    cluster.sheaf("role grant app client --keyspace shop --prefix a/ --yes", 0).await?;
+    eventually("the new role", TIMEOUT, async || put("a/1 v --keyspace shop", 0).await).await?;
+    put("b/1 v --keyspace shop", 5).await?;
+    put("a/1 v --keyspace DEFAULT", 5).await
+}

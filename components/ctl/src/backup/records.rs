@@ -5,14 +5,14 @@ use proto::admin::ClusterStatusResponse;
 use serde_json::{Value, json};
 use types::{ClusterSettings, KeyMode, OpenRestore, WallTime, memcomparable};
 
-use crate::{Moment, key_format::KeyFormat, units};
+use crate::{Moment, key_format::KeyFormat, keyspace_args::settings_of, units};
 
 /// The settings of a status; the defaults if it has none.
 pub(crate) struct Records(pub(super) ClusterSettings);
 
 impl Records {
     pub(crate) fn of(status: &ClusterStatusResponse) -> Records {
-        Records(status.settings.clone().and_then(|row| row.try_into().ok()).unwrap_or_default())
+        Records(settings_of(status))
     }
 
     pub(crate) fn last_backup(&self) -> String {

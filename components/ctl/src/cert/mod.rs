@@ -15,7 +15,7 @@ use std::{
 use net::{CA_FILE, CERTIFICATE_FILE, Certificate, Tls};
 use serde::Serialize;
 use serde_json::json;
-use types::{AccessRole, StoreId};
+use types::{AccessRole, Keyspace, KeyspacePart, StoreId};
 
 use self::authority::holders;
 use crate::{
@@ -67,6 +67,9 @@ pub enum Verb {
         holder: Holder,
         #[command(flatten)]
         prefixes: Prefixes,
+        /// Allow only keys of this keyspace. It takes the number from `keyspace list`, because `cert` asks no store.
+        #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(0..=i64::from(Keyspace::ID_MAX)))]
+        keyspace: Option<u32>,
     },
     /// Make the certificate of a person who changes the cluster.
     #[command(after_help = "Example: sheaf cert operator ada")]
@@ -137,10 +140,12 @@ struct Line {
 }
 
 pub(crate) async fn run(verb: Verb) -> Result<Code> {
-    let with = |role, prefixes: Prefixes| {
-        prefixes.rights(Some(role)).map(|rights| Certificate { rights, ..Certificate::default() })
+    let with = |role, prefixes: Prefixes, keyspace: Option<u32>| {
+        let parts: Vec<_> =
+            keyspace.into_iter().flat_map(|id| [KeyspacePart::raw(id), KeyspacePart::txn(id)]).collect();
+        prefixes.rights(Some(role), &parts).map(|rights| Certificate { rights, ..Certificate::default() })
     };
-    let of = |role| with(role, Prefixes::default());
+    let of = |role| with(role, Prefixes::default(), None);
     let issue = |holder: Holder, wanted| authority::issue(&holder, wanted)?.finish(&holder.writing);
     match verb {
         Verb::Ca { retire: true, writing, .. } => authority::retire(&writing.folder.dir)?.finish(&writing),
@@ -154,7 +159,9 @@ pub(crate) async fn run(verb: Verb) -> Result<Code> {
             }
             issue(holder, Certificate { hosts, store_id: id.map(StoreId), ..of(AccessRole::Store)? })
         }
-        Verb::Client { holder, prefixes } => issue(holder, with(AccessRole::Client, prefixes)?),
+        Verb::Client { holder, prefixes, keyspace } => {
+            issue(holder, with(AccessRole::Client, prefixes, keyspace)?)
+        }
         Verb::Operator(holder) => issue(holder, of(AccessRole::Operator)?),
         Verb::Reader(holder) => issue(holder, of(AccessRole::Reader)?),
         Verb::List { folder, output } => output.show(async || list(&folder.dir, false)).await,

@@ -13,6 +13,7 @@ use crate::{
     events,
     history::{History, Kind, Since},
     key_format::KeyFormat,
+    keyspace_args::KeyspaceArgs,
     op,
     output::Answer,
     region::{
@@ -112,7 +113,7 @@ impl Question {
                 format!("region show {region_id}"),
             ),
             View::Find => (
-                show::find(context, &self.key, KeyFormat::Text).await?,
+                show::find(context, &self.key, &KeyspaceArgs::default(), KeyFormat::Text).await?,
                 format!("region find -- {}", KeyFormat::Text.quote(&key_of(&self.key)?)),
             ),
             View::Operations => {

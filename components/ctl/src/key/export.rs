@@ -6,7 +6,7 @@ use std::{
 };
 
 use backup::{Reader, Stores};
-use client::{KeyMode, KeyRange};
+use client::{Bytes, KeyRange};
 use tempfile::NamedTempFile;
 
 use super::file::{Format, RowWriter};
@@ -14,6 +14,7 @@ use crate::{
     Code, Endpoints, Failure, Result,
     backup::{failure::warn_of_disputes, stores::Cluster},
     key_format::{KeyFormat, RangeArgs},
+    keyspace_args::KeyspaceArgs,
     print_line, units,
 };
 
@@ -22,6 +23,8 @@ use crate::{
 pub struct Args {
     #[command(flatten)]
     range: RangeArgs,
+    #[command(flatten)]
+    keyspace: KeyspaceArgs,
     /// A new file. It appears only when it is complete. Default: standard output.
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
@@ -43,7 +46,8 @@ pub(super) async fn run(args: Args) -> Result<Code> {
         .is_some_and(|ending| ending.eq_ignore_ascii_case("csv"));
     let format = args.format.unwrap_or(if is_csv { Format::Csv } else { Format::Jsonl });
     let Some(path) = out else {
-        let (written, code) = export(&args.endpoints, range, format, io::stdout().lock()).await?;
+        let (written, code) =
+            export(&args.endpoints, &args.keyspace, range, format, io::stdout().lock()).await?;
         return match written {
             // The reader may have gone away (`| head`), which is no failure.
             Err(error) if error.kind() != io::ErrorKind::BrokenPipe => Err(unwritable("the keys", &error)),
@@ -57,7 +61,7 @@ pub(super) async fn run(args: Args) -> Result<Code> {
     }
     let file =
         NamedTempFile::new_in(path.parent().unwrap_or(&path)).map_err(|error| unwritable(&name, &error))?;
-    let (written, code) = export(&args.endpoints, range, format, file.as_file()).await?;
+    let (written, code) = export(&args.endpoints, &args.keyspace, range, format, file.as_file()).await?;
     let key_count = written.and_then(|key_count| {
         file.as_file().sync_all()?;
         file.persist_noclobber(&path)?;
@@ -73,17 +77,23 @@ pub(super) async fn run(args: Args) -> Result<Code> {
 /// Returns the number of keys, or the error of `sink`, and the exit code.
 async fn export(
     endpoints: &Endpoints,
+    keyspace: &KeyspaceArgs,
     range: KeyRange,
     format: Format,
     sink: impl Write,
 ) -> Result<(io::Result<u64>, Code)> {
     let cluster = Cluster::connect(endpoints).await?;
     let key_mode = cluster.settings.key_mode;
-    let range = key_mode.stored_range(range);
-    if key_mode == KeyMode::Keyspaces {
-        return Err(Failure::new(Code::Refused, "`sheaf key` needs a cluster without keyspaces")
-            .hint("`sheaf backup` works with any cluster"));
-    }
+    keyspace.require(key_mode)?;
+    let part = keyspace.part(&cluster.settings)?;
+    let range = match part {
+        Some(part) => part.stored_range(&range),
+        None => key_mode.stored_range(range),
+    };
+    let user_key = |key: Bytes| match part {
+        Some(part) => part.user_key(&key),
+        None => key_mode.named_bound(key),
+    };
     let (reader, mut rows) =
         (Reader::new(&cluster, range.clone()), RowWriter::new(format, BufWriter::new(sink)));
     let copy = async {
@@ -93,7 +103,7 @@ async fn export(
                 .read(&KeyRange { start_key, ..range.clone() })
                 .await
                 .map_err(|error| cluster.failure(error))?;
-            page.pairs.iter_mut().for_each(|pair| pair.key = key_mode.named_bound(pair.key.clone()));
+            page.pairs.iter_mut().for_each(|pair| pair.key = user_key(pair.key.clone()));
             if let Err(error) = rows.write(&page.pairs) {
                 return Ok(Err(error));
             }

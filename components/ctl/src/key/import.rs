@@ -8,13 +8,15 @@ use std::{
 };
 
 use client::{Bytes, Client, KeyMode, Pair, core::Work};
-use types::{ClusterVersion, Feature, WallTime, size::needs_version_3};
+use types::{
+    ClusterVersion, Feature, KeyspacePart, WallTime, memcomparable::encode_key, size::needs_version_3,
+};
 use xxhash_rust::xxh3::xxh3_128_with_seed;
 
 use super::file::{Format, RowReader};
 use crate::{
-    Changing, Code, Context, Failure, Moment, Result, backup::records::Records, lines::Flaw, print_line,
-    request::patiently, units,
+    Changing, Code, Context, Failure, Moment, Result, backup::records::Records, keyspace_args::KeyspaceArgs,
+    lines::Flaw, print_line, request::patiently, units,
 };
 
 /// The bytes and the pairs at which a batch is full.
@@ -34,6 +36,8 @@ pub struct Args {
     #[arg(long, value_enum)]
     format: Option<Format>,
     #[command(flatten)]
+    keyspace: KeyspaceArgs,
+    #[command(flatten)]
     changing: Changing,
 }
 
@@ -43,24 +47,24 @@ struct Survey {
     row_count: u64,
     size_bytes: u64,
     skipped_count: u64,
-    /// The first row that a cluster of transactions would refuse.
-    not_for_txn: Option<Flaw>,
+    /// The first row that a cluster of transactions, or the named keyspace, would refuse.
+    refused: Option<Flaw>,
     /// The first line that it would refuse below version 3.
     largest_line: Option<u64>,
     /// The numbers of the rows whose keys come again, ascending.
     superseded: Vec<u64>,
 }
 
-pub(super) async fn run(Args { file, format, changing }: Args) -> Result<Code> {
+pub(super) async fn run(Args { file, format, keyspace, changing }: Args) -> Result<Code> {
     let name = if file == Path::new("-") { "standard input".to_owned() } else { file.display().to_string() };
     let unreadable = |error| Failure::new(Code::Usage, format!("could not read {name}")).because(&error);
     let flawed =
         |flaw: Flaw| Failure::new(Code::Usage, format!("{name}, line {}: {}", flaw.line, flaw.cause));
     let source = open(&file).map_err(unreadable)?;
-    let survey = survey(&source, format)
+    let survey = survey(&source, format, &keyspace)
         .map_err(|flaw| flawed(flaw).hint("nothing was written: correct the file, and repeat the command"))?;
     let context = changing.endpoints.context()?;
-    let client = context.client().await?;
+    let client = keyspace.client(&context).await?;
     if let Some(cause) = survey.refusal(&context, client.key_mode()).await? {
         return Err(Failure::new(Code::Refused, format!("nothing was written: {name}, {cause}")));
     }
@@ -113,12 +117,11 @@ pub(super) async fn run(Args { file, format, changing }: Args) -> Result<Code> {
 impl Survey {
     /// Returns the reason for which the cluster would refuse a row.
     async fn refusal(&self, context: &Context, key_mode: KeyMode) -> Result<Option<String>> {
-        Ok(match (key_mode, &self.not_for_txn, self.largest_line) {
-            (KeyMode::Keyspaces, ..) => {
-                Some("like all of `sheaf key`, needs a cluster without keyspaces".to_owned())
+        Ok(match (key_mode, &self.refused, self.largest_line) {
+            (KeyMode::Txn | KeyMode::Keyspaces, Some(Flaw { line, cause }), _) => {
+                Some(format!("line {line}: {cause}"))
             }
-            (KeyMode::Txn, Some(Flaw { line, cause }), _) => Some(format!("line {line}: {cause}")),
-            (KeyMode::Txn, None, Some(line)) => {
+            (KeyMode::Txn | KeyMode::Keyspaces, None, Some(line)) => {
                 let version = ClusterVersion::of_field(context.settings().await?.0.cluster_version);
                 (!version.has(Feature::LargePrewrites)).then(|| {
                     format!(
@@ -126,7 +129,7 @@ impl Survey {
                     )
                 })
             }
-            (KeyMode::Raw | KeyMode::Txn, ..) => None,
+            (KeyMode::Raw | KeyMode::Txn | KeyMode::Keyspaces, ..) => None,
         })
     }
 }
@@ -150,17 +153,29 @@ fn rows_of(mut source: &File, format: Option<Format>) -> std::result::Result<Row
     RowReader::new(source, format)
 }
 
-fn survey(source: &File, format: Option<Format>) -> std::result::Result<Survey, Flaw> {
+fn survey(
+    source: &File,
+    format: Option<Format>,
+    keyspace: &KeyspaceArgs,
+) -> std::result::Result<Survey, Flaw> {
+    let is_txn = keyspace.is_txn() || !keyspace.is_named();
     let mut rows = rows_of(source, format)?;
     let mut survey = Survey { skipped_count: rows.skipped_count, ..Survey::default() };
     let (mut last_key, mut ascends) = (Bytes::new(), true);
     while let Some(row) = rows.read()? {
         survey.row_count += 1;
         survey.size_bytes += row.pair.size_bytes();
-        if survey.not_for_txn.is_none() {
-            survey.not_for_txn = row.check(KeyMode::Txn).err().map(|cause| Flaw { line: rows.line, cause });
+        // Only its length counts, which is the same in every keyspace.
+        let stored_key = if keyspace.is_named() {
+            KeyspacePart::raw(0).stored_key(&row.pair.key)
+        } else {
+            encode_key(&row.pair.key)
+        };
+        if survey.refused.is_none() {
+            survey.refused =
+                row.check(&stored_key, is_txn).err().map(|cause| Flaw { line: rows.line, cause });
         }
-        if needs_version_3(&KeyMode::Txn.stored_bound(row.pair.key.clone()), &row.pair.value) {
+        if is_txn && needs_version_3(&stored_key, &row.pair.value) {
             survey.largest_line.get_or_insert(rows.line);
         }
         ascends &= last_key < row.pair.key;

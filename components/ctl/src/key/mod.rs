@@ -18,6 +18,7 @@ use crate::{
     Code, Context, Failure, Result,
     change::Changing,
     key_format::{KeyFormat, RangeArgs},
+    keyspace_args::KeyspaceArgs,
     output::{Answer, Reading},
     print_line,
     request::failure,
@@ -46,6 +47,8 @@ pub enum Verb {
     Scan {
         #[command(flatten)]
         range: RangeArgs,
+        #[command(flatten)]
+        keyspace: KeyspaceArgs,
         /// Maximum number of keys.
         #[arg(long, value_name = "N", default_value_t = 100)]
         limit: u32,
@@ -60,6 +63,8 @@ pub enum Verb {
     Count {
         #[command(flatten)]
         range: RangeArgs,
+        #[command(flatten)]
+        keyspace: KeyspaceArgs,
         /// The format of keys.
         #[arg(long, value_enum, default_value_t)]
         key_format: KeyFormat,
@@ -89,18 +94,24 @@ pub(crate) async fn run(verb: Verb) -> Result<Code> {
         Verb::Delete(args) => single::delete(args).await,
         Verb::Export(args) => Box::pin(export::run(args)).await,
         Verb::Import(args) => import::run(args).await,
-        Verb::Scan { range, limit, key_format, reading } => {
-            reading.show(async |context| scan(context, &range, limit, key_format).await).await
+        Verb::Scan { range, keyspace, limit, key_format, reading } => {
+            reading.show(async |context| scan(context, &range, &keyspace, limit, key_format).await).await
         }
-        Verb::Count { range, key_format, reading } => {
-            reading.show(async |context| count(context, &range, key_format).await).await
+        Verb::Count { range, keyspace, key_format, reading } => {
+            reading.show(async |context| count(context, &range, &keyspace, key_format).await).await
         }
     }
 }
 
-async fn scan(context: &Context, range: &RangeArgs, limit: u32, format: KeyFormat) -> Result<Answer> {
+async fn scan(
+    context: &Context,
+    range: &RangeArgs,
+    keyspace: &KeyspaceArgs,
+    limit: u32,
+    format: KeyFormat,
+) -> Result<Answer> {
     let range = range.range(format).map_err(|reason| Failure::new(Code::Usage, reason))?;
-    let client = context.client().await?;
+    let client = keyspace.client(context).await?;
     // One more key tells whether the limit has ended the scan.
     let found = client.scan(range.clone(), limit.saturating_add(1)).await;
     let mut found = found.map_err(|error| failure("scan the keys", &error))?;
@@ -118,14 +129,23 @@ async fn scan(context: &Context, range: &RangeArgs, limit: u32, format: KeyForma
         units::counted(pairs.len() as u64, "key"),
     )
     .table("pairs", table)
-    .lacking(
-        rest.map(|rest| format!("There are more: sheaf key scan {} --limit {limit}", format.flags_of(&rest))),
-    ))
+    .lacking(rest.map(|rest| {
+        format!(
+            "There are more: sheaf key scan {}{} --limit {limit}",
+            format.flags_of(&rest),
+            keyspace.flags()
+        )
+    })))
 }
 
-async fn count(context: &Context, range: &RangeArgs, format: KeyFormat) -> Result<Answer> {
+async fn count(
+    context: &Context,
+    range: &RangeArgs,
+    keyspace: &KeyspaceArgs,
+    format: KeyFormat,
+) -> Result<Answer> {
     let range = range.range(format).map_err(|reason| Failure::new(Code::Usage, reason))?;
-    let client = context.client().await?;
+    let client = keyspace.client(context).await?;
     let sum = client.checksum(range).await.map_err(|error| failure("count the keys", &error))?;
     let head = format!(
         "{}, {} with their values",
@@ -137,11 +157,17 @@ async fn count(context: &Context, range: &RangeArgs, format: KeyFormat) -> Resul
 
 /// Deletes all keys that begin with `prefix`, once the operator has seen their number.
 pub fn delete_prefix(changing: &Changing, prefix: &str) -> Result<Code> {
-    crate::block_on(delete_below(changing, prefix.as_bytes()))
+    delete_prefix_in(changing, &KeyspaceArgs::default(), prefix)
 }
 
-async fn delete_below(changing: &Changing, prefix: &[u8]) -> Result<Code> {
-    let (client, range) = (changing.endpoints.context()?.client().await?, KeyRange::with_prefix(prefix));
+/// Deletes like [`delete_prefix`], in a keyspace.
+pub fn delete_prefix_in(changing: &Changing, keyspace: &KeyspaceArgs, prefix: &str) -> Result<Code> {
+    crate::block_on(delete_below(changing, keyspace, prefix.as_bytes()))
+}
+
+async fn delete_below(changing: &Changing, keyspace: &KeyspaceArgs, prefix: &[u8]) -> Result<Code> {
+    let (client, range) =
+        (keyspace.client(&changing.endpoints.context()?).await?, KeyRange::with_prefix(prefix));
     let sum = client.checksum(range.clone()).await.map_err(|error| failure("count the keys", &error))?;
     let keys =
         format!("{} below \"{}\"", units::counted(sum.total_pairs, "key"), KeyFormat::Text.show(prefix));

@@ -17,6 +17,7 @@ use super::delete_below;
 use crate::{
     Changing, Code, Context, Failure, Result,
     key_format::KeyFormat,
+    keyspace_args::KeyspaceArgs,
     output::{Answer, Reading},
     print_line,
     request::failure,
@@ -31,6 +32,8 @@ pub struct GetArgs {
     /// Print the bytes of the value as they are, without a line break.
     #[arg(long, conflicts_with_all = ["output", "watch"])]
     raw: bool,
+    #[command(flatten)]
+    keyspace: KeyspaceArgs,
     /// The format of keys and values.
     #[arg(long, value_enum, default_value_t)]
     key_format: KeyFormat,
@@ -58,6 +61,8 @@ pub struct PutArgs {
     /// Set the key only if it does not exist.
     #[arg(long)]
     if_absent: bool,
+    #[command(flatten)]
+    keyspace: KeyspaceArgs,
     /// The format of keys and values.
     #[arg(long, value_enum, default_value_t)]
     key_format: KeyFormat,
@@ -77,6 +82,8 @@ pub struct DeleteArgs {
     /// Delete the key only if it has this value.
     #[arg(long, value_name = "OLD", conflicts_with = "prefix")]
     expect: Option<String>,
+    #[command(flatten)]
+    keyspace: KeyspaceArgs,
     /// The format of keys and values.
     #[arg(long, value_enum, default_value_t)]
     key_format: KeyFormat,
@@ -94,10 +101,10 @@ struct Change {
     expected: Option<Option<Bytes>>,
 }
 
-pub(super) async fn get(GetArgs { key: text, raw, key_format, reading }: GetArgs) -> Result<Code> {
+pub(super) async fn get(GetArgs { key: text, raw, keyspace, key_format, reading }: GetArgs) -> Result<Code> {
     let (key, text) = (key_of(&text, key_format)?, input::escaped(&text));
     let read = async |context: &Context| {
-        let client = context.client().await?;
+        let client = keyspace.client(context).await?;
         let value = client.get(key.clone()).await.map_err(|error| failure("read the key", &error))?;
         let value =
             value.ok_or_else(|| Failure::new(Code::NotFound, format!("there is no key \"{text}\"")))?;
@@ -128,14 +135,14 @@ pub(super) async fn put(args: PutArgs) -> Result<Code> {
     };
     let expected = expected(args.expect, args.key_format)?.or_else(|| args.if_absent.then_some(None));
     let change = Change { key, value: Some(value), ttl_seconds: args.ttl.unwrap_or(0), expected };
-    write(&args.changing, &args.key, change).await
+    write(&args.changing, &args.keyspace, &args.key, change).await
 }
 
 pub(super) async fn delete(
-    DeleteArgs { key, prefix, expect, key_format, changing }: DeleteArgs,
+    DeleteArgs { key, prefix, expect, keyspace, key_format, changing }: DeleteArgs,
 ) -> Result<Code> {
     if let Some(prefix) = prefix {
-        return delete_below(&changing, &key_of(&prefix, key_format)?).await;
+        return delete_below(&changing, &keyspace, &key_of(&prefix, key_format)?).await;
     }
     let text = key.unwrap_or_default();
     let change = Change {
@@ -144,12 +151,12 @@ pub(super) async fn delete(
         ttl_seconds: 0,
         expected: expected(expect, key_format)?,
     };
-    write(&changing, &text, change).await
+    write(&changing, &keyspace, &text, change).await
 }
 
-async fn write(changing: &Changing, text: &str, change: Change) -> Result<Code> {
+async fn write(changing: &Changing, keyspace: &KeyspaceArgs, text: &str, change: Change) -> Result<Code> {
     let (Change { key, value, ttl_seconds, expected }, text) = (change, input::escaped(text));
-    let client = changing.endpoints.context()?.client().await?;
+    let client = keyspace.client(&changing.endpoints.context()?).await?;
     let old = client.get(key.clone()).await.map_err(|error| failure("read the key", &error))?;
     let unexpected = |found: Option<&Bytes>| {
         let state = match (found, &expected) {

@@ -10,6 +10,7 @@ use crate::{
     Code, Context, Failure, Result,
     cluster::store_lines,
     key_format::{KeyFormat, RangeArgs},
+    keyspace_args::{KeyspaceArgs, settings_of},
     links::broken_links,
     output::{Answer, Reading},
     table::{Cell, Column::Left, Table},
@@ -32,6 +33,8 @@ pub struct Args {
     #[command(flatten)]
     range: RangeArgs,
     #[command(flatten)]
+    keyspace: KeyspaceArgs,
+    #[command(flatten)]
     axis: Axis,
     #[command(flatten)]
     reading: Reading,
@@ -50,7 +53,14 @@ pub(crate) struct Axis {
 
 pub(super) async fn run(args: Args) -> Result<Code> {
     let (range, axis) = (args.range.filled(args.axis.key_format)?, args.axis);
-    args.reading.show(async |context| Ok(answer(&fetch(context, range.clone(), axis).await?, axis))).await
+    let draw = async |context: &Context| {
+        let mut range = range.clone();
+        if range != KeyRange::ALL || args.keyspace.is_named() {
+            range = args.keyspace.region_range(&settings_of(&context.status().await?), range)?;
+        }
+        Ok(answer(&fetch(context, range, axis).await?, axis))
+    };
+    args.reading.show(draw).await
 }
 
 /// Returns a status with the stats of all stores, and with the map of a range.

@@ -18,6 +18,7 @@ use crate::{
     change::Changing,
     explain::{ALIASES, code_of},
     key_format::{KeyFormat, RangeArgs},
+    keyspace_args::KeyspaceArgs,
     output::{Format, Reading},
     wait::WaitFlags,
 };
@@ -83,6 +84,8 @@ pub enum Verb {
     Find {
         /// The key.
         key: String,
+        #[command(flatten)]
+        keyspace: KeyspaceArgs,
         /// The format of keys.
         #[arg(long, value_enum, default_value_t)]
         key_format: KeyFormat,
@@ -153,6 +156,8 @@ pub struct List {
     store: Option<u64>,
     #[command(flatten)]
     range: RangeArgs,
+    #[command(flatten)]
+    keyspace: KeyspaceArgs,
     /// The format of keys.
     #[arg(long, value_enum, default_value_t)]
     key_format: KeyFormat,
@@ -169,6 +174,8 @@ pub struct Split {
     /// The first key of the new region. Several keys make several regions.
     #[arg(long, value_name = "KEY", conflicts_with = "parts")]
     at: Vec<String>,
+    #[command(flatten)]
+    keyspace: KeyspaceArgs,
     /// The number of parts of about equal size, from 2 to 256.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(2..=256))]
     parts: Option<u32>,
@@ -276,8 +283,8 @@ pub(crate) async fn run(verb: Verb) -> Result<Code> {
                 })
                 .await
         }
-        Verb::Find { key, key_format, reading } => {
-            reading.show(async |context| show::find(context, &key, key_format).await).await
+        Verb::Find { key, keyspace, key_format, reading } => {
+            reading.show(async |context| show::find(context, &key, &keyspace, key_format).await).await
         }
         Verb::Split(args) => split::split(&args).await,
         Verb::Merge(args) => change::merge(&args).await,

@@ -14,6 +14,7 @@ use crate::{
     Code, Context, Failure, Result,
     cluster::{ListedRegion, StoreLine, is_voter, region_of, stats_of, store_lines},
     key_format::KeyFormat,
+    keyspace_args::{KeyspaceArgs, settings_of},
     moment::Moment,
     output::Answer,
     table::{
@@ -71,6 +72,7 @@ struct Copy {
 pub(super) async fn list(context: &Context, args: &List) -> Result<Answer> {
     let range = args.range.range(args.key_format).map_err(|reason| Failure::new(Code::Usage, reason))?;
     let status = context.status_across_links(VitalsRequest::default()).await?;
+    let range = args.keyspace.region_range(&settings_of(&status), range)?;
     let mut regions =
         lines(&context.regions_across_links(&status, range, args.store).await?, &status, args.key_format);
     let wanted: Vec<_> = args.problem.iter().flatten().map(|word| &word.0).collect();
@@ -86,8 +88,14 @@ pub(super) async fn list(context: &Context, args: &List) -> Result<Answer> {
         .foot(troubled.map(|region| format!("To see the replicas of one: sheaf region show {}", region.id))))
 }
 
-pub(crate) async fn find(context: &Context, key: &str, format: KeyFormat) -> Result<Answer> {
+pub(crate) async fn find(
+    context: &Context,
+    key: &str,
+    keyspace: &KeyspaceArgs,
+    format: KeyFormat,
+) -> Result<Answer> {
     let key = format.parse(key).map_err(|reason| Failure::new(Code::Usage, reason))?;
+    let key = keyspace.region_key(&settings_of(&context.status().await?), &key)?;
     show(context, &context.region_at(&key).await?, format).await
 }
 

@@ -13,6 +13,7 @@ use crate::{
     cluster::region_of,
     context::Admin,
     key_format::KeyFormat,
+    keyspace_args::settings_of,
     op,
     output::Answer,
     print_line,
@@ -32,8 +33,12 @@ pub(super) async fn split(args: &Split) -> Result<Code> {
     let keys = args.at.iter().map(|key| args.key_format.parse(key));
     let mut keys: Vec<Vec<u8>> =
         keys.collect::<std::result::Result<_, _>>().map_err(|reason| Failure::new(Code::Usage, reason))?;
-    keys.sort_unstable();
     let context = changing.endpoints.context()?;
+    let settings = settings_of(&context.status().await?);
+    for key in &mut keys {
+        *key = args.keyspace.region_key(&settings, key)?.to_vec();
+    }
+    keys.sort_unstable();
     let view = match args.region_id {
         Some(id) => context.region(id).await?.view,
         None => context.region_at(keys.first().map_or(&[], Vec::as_slice)).await?.view,

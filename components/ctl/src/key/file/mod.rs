@@ -8,7 +8,7 @@ mod tests;
 
 use std::io::{self, Read, Write};
 
-use client::{KeyMode, Pair};
+use client::Pair;
 use types::{
     StoredPair, WallTime,
     size::{KEY_BYTES_MAX, value_bytes_max},
@@ -157,15 +157,15 @@ impl Row {
             pair: StoredPair { key, value, expires },
             ttl_seconds: ttl.map_or(Ok(0), fields::parse_ttl)?,
         };
-        row.check(KeyMode::Raw).map(|()| row)
+        row.check(&row.pair.key, false).map(|()| row)
     }
 
-    /// Returns the reason for which the stores of such a cluster would refuse the row.
-    pub(super) fn check(&self, key_mode: KeyMode) -> Result<(), String> {
-        let bytes_max = value_bytes_max(&key_mode.stored_bound(self.pair.key.clone()));
+    /// Returns the reason for which stores would refuse the row under this key, as a raw write or in a transaction.
+    pub(super) fn check(&self, stored_key: &[u8], is_txn: bool) -> Result<(), String> {
+        let bytes_max = value_bytes_max(stored_key);
         if self.pair.value.len() > bytes_max {
             Err(format!("with this key a value has at most {} bytes", units::count(bytes_max as u64)))
-        } else if key_mode == KeyMode::Txn && (self.ttl_seconds > 0 || self.pair.expires.is_some()) {
+        } else if is_txn && (self.ttl_seconds > 0 || self.pair.expires.is_some()) {
             Err("the file has values that expire, and those of transactions cannot: remove `expires_at` and `ttl`".to_owned())
         } else {
             Ok(())
