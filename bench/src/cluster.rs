@@ -92,6 +92,15 @@ impl Cluster {
         }
     }
 
+    /// Directs the load to a keyspace. Fails if the cluster needs one, and none is named.
+    pub(crate) async fn enter(&mut self, keyspace: &ctl::KeyspaceArgs) -> Result<()> {
+        if let Some(client) = self.driver.client().filter(|_| self.system == System::Sheaf).cloned() {
+            let context = ctl::Context::new(client.endpoints(), &self.credentials)?;
+            self.driver = Driver::Regions(keyspace.enter(&context, client).await?);
+        }
+        Ok(())
+    }
+
     pub(crate) fn addresses(&self) -> Vec<String> {
         self.stores.iter().map(|store| store.address.clone()).collect()
     }

@@ -104,6 +104,8 @@ pub(super) enum Verb {
         #[arg(long, default_value = PREFIX, value_parser = clap::builder::NonEmptyStringValueParser::new())]
         prefix: String,
         #[command(flatten)]
+        keyspace: ctl::KeyspaceArgs,
+        #[command(flatten)]
         changing: ctl::Changing,
     },
 }
@@ -148,6 +150,9 @@ pub(super) struct Options {
     /// transactions.
     #[arg(long)]
     pub(super) txn: bool,
+    /// The keyspace that gets the load, if the cluster has keyspaces: its raw keys, or with --txn those of its transactions.
+    #[arg(long, value_name = "NAME", conflicts_with = "spawn")]
+    pub(super) keyspace: Option<String>,
     /// Connect with TLS and the certificates in this directory.
     #[arg(long, value_name = "DIR", env = ctl::CERTS_VARIABLE)]
     pub(super) certs: Option<PathBuf>,

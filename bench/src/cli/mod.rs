@@ -41,7 +41,9 @@ pub fn run(args: Args, commit: Option<&'static str>) -> ctl::Result<Code> {
             return output.print("sheaf.bench.compare/v1", &json!(comparison), &comparison.text());
         }
         Verb::Report { files, exports, output } => return report(&files, &exports, &output),
-        Verb::Clean { prefix, changing } => return ctl::delete_prefix(&changing, &prefix),
+        Verb::Clean { prefix, keyspace, changing } => {
+            return ctl::delete_prefix_in(&changing, &keyspace, &prefix);
+        }
     };
     Ok(Job { course: options.course(sweeping.as_ref())?, mix, options, commit }.run()?)
 }

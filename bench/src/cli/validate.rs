@@ -75,6 +75,7 @@ impl Options {
             (self.spawn.unwrap_or(0).into(), self.ops.is_none().then_some(self.duration));
         Ok(Plan {
             needs_transactions: self.txn,
+            keyspace: ctl::KeyspaceArgs::new(self.keyspace.clone(), self.txn),
             has_split: self.regions > 1 && !self.no_split,
             has_preload,
             workload,
@@ -116,6 +117,7 @@ impl Options {
             (is_other && self.txn, "transactions run only on Sheaf"),
             (self.txn && self.ttl.is_some(), "the keys of transactions have no --ttl"),
             (self.txn && has_replicas, "transactions read only from leaders"),
+            (is_other && self.keyspace.is_some(), "--keyspace works only on Sheaf"),
             (is_other && self.tls, "--tls starts only stores of Sheaf"),
             (is_other && has_replicas, "--replicas needs the sessions of Sheaf"),
             (is_etcd && self.regions > 1, "etcd has no regions"),

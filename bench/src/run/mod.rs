@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use bytes::Bytes;
-use client::{Client, KeyMode, SessionOptions};
+use client::{Client, SessionOptions};
 use ctl::{Code, Failure, Moment};
 use futures::future::OptionFuture;
 use tokio::time::Instant;
@@ -88,11 +88,12 @@ pub(crate) async fn measure(
 }
 
 async fn prepare(plan: &Plan, description: &Description) -> Result<Prepared> {
-    let (cluster, workload) = (Cluster::open(description).await?, &plan.workload);
+    let (mut cluster, workload) = (Cluster::open(description).await?, &plan.workload);
+    Box::pin(cluster.enter(&plan.keyspace)).await?;
     let fsync = cluster.spawned.as_ref().map(|spawned| host::probe_fsync(spawned.dir()));
     let fsync = fsync.transpose().context("probe the disk")?;
     let (mut phases, client) = (Vec::new(), cluster.driver.client());
-    if plan.needs_transactions && client.is_none_or(|client| client.key_mode() != KeyMode::Txn) {
+    if plan.needs_transactions && client.is_none_or(|client| !client.is_transactional()) {
         let failure = Failure::new(Code::Refused, "the cluster has no transactions");
         bail!(failure.hint("create one with `sheaf init --keys txn`, or pass --spawn 3"));
     }
@@ -245,11 +246,7 @@ fn client_settings(plan: &Plan, description: &Description, cluster: &Cluster) ->
     let Description { retry, streams_per_store, .. } = description;
     let settings = [
         cluster.credentials.tls().map(|_| "TLS".to_owned()),
-        cluster
-            .driver
-            .client()
-            .filter(|client| client.key_mode() == KeyMode::Txn)
-            .map(|_| "transactions".to_owned()),
+        cluster.driver.client().filter(|client| client.is_transactional()).map(|_| "transactions".to_owned()),
         (!retry.has_sessions).then(|| "no sessions".to_owned()),
         retry.retry_idempotent.then(|| "retries of writes".to_owned()),
         (*streams_per_store > 1).then(|| format!("{streams_per_store} streams")),

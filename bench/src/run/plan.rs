@@ -16,6 +16,7 @@ pub(crate) struct Plan {
     pub(crate) workload: Workload,
     pub(crate) load: Load,
     pub(crate) needs_transactions: bool,
+    pub(crate) keyspace: ctl::KeyspaceArgs,
     /// True if the run first splits the keyspace into the workload's regions.
     pub(crate) has_split: bool,
     /// True if the run first writes every key.
@@ -47,7 +48,9 @@ impl Plan {
         let removal = match system {
             _ if prefix.is_empty() => "without a prefix, no command tells them from yours".to_owned(),
             System::Etcd => format!("to remove them: etcdctl del --prefix -- {quoted}"),
-            System::Sheaf | System::Tikv => format!("to remove them: sheaf bench clean --prefix={quoted}"),
+            System::Sheaf | System::Tikv => {
+                format!("to remove them: sheaf bench clean --prefix={quoted}{}", self.keyspace.flags())
+            }
         };
         let count = if workload.distribution == Distribution::Ascending {
             "a growing number of keys".to_owned()

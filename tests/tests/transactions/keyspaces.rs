@@ -141,3 +141,17 @@ async fn a_client_can_be_limited_to_a_keyspace() -> Result<()> {
     put("b/1 v --keyspace shop", 5).await?;
     put("a/1 v --keyspace DEFAULT", 5).await
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_benchmark_runs_in_a_keyspace_or_not_at_all() -> Result<()> {
+    let cluster = start().await?;
+    let load = "bench load --keys 20 --allow-debug --quiet";
+    ensure!(cluster.sheaf(load, 5).await?.error.contains("--keyspace"));
+    for (flag, kind) in [("", "raw"), ("--txn", "txn")] {
+        cluster.sheaf(&format!("{load} --keyspace DEFAULT {flag}"), 0).await?;
+        let cleaned =
+            cluster.sheaf(&format!("bench clean --keyspace DEFAULT --kind {kind} --yes"), 0).await?;
+        ensure!(cleaned.output.contains("Deleted 20 keys"), "{cleaned:?}");
+    }
+    Ok(())
+}
