@@ -57,6 +57,8 @@ pub enum Feature {
     Archive,
     /// The names of keyspaces.
     Keyspaces,
+    /// The names of keyspaces in the manifest of a backup.
+    BackupKeyspaces,
     /// The rows of pins, and their times in the rows of operations.
     Pins,
     /// The probes of lanes, and the reasons to lead nothing that concern reads, links and repeated failures.
@@ -108,6 +110,7 @@ impl Feature {
             | Feature::RangeRequests
             | Feature::Probes => ClusterVersion(3),
             Feature::EntryRefusals
+            | Feature::BackupKeyspaces
             | Feature::LinkReports
             | Feature::RecoveredSettings
             | Feature::SnapshotSources

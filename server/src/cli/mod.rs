@@ -37,7 +37,7 @@ enum Verb {
     /// Run a store.
     Start(Box<StartArgs>),
     #[command(flatten)]
-    Operate(ctl::Verb),
+    Operate(Box<ctl::Verb>),
     /// Restore keys from the trash, where a store keeps the data of removed replicas.
     #[command(subcommand)]
     Trash(trash::Verb),

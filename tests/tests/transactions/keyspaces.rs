@@ -155,3 +155,38 @@ async fn a_benchmark_runs_in_a_keyspace_or_not_at_all() -> Result<()> {
     }
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_restore_brings_the_names_of_its_keyspaces() -> Result<()> {
+    let (lost, new, other) = tokio::try_join!(start(), start(), start())?;
+    let places = ["shop --kind txn", "tax --kind raw", "tax --kind txn"];
+    for name in ["shop", "tax"] {
+        lost.sheaf(&format!("keyspace create {name} --yes"), 0).await?;
+    }
+    for (at, place) in places.iter().enumerate() {
+        lost.sheaf(&format!("key put owner {at} --keyspace {place} --yes"), 0).await?;
+    }
+    let repository = lost.folder().join("backups").display().to_string();
+    lost.sheaf(&format!("backup create {repository}"), 0).await?;
+    let restore = |flags: &str| format!("backup restore {repository} {flags}");
+
+    ensure!(
+        new.sheaf(&restore("--dry-run"), 0).await?.output.contains("creates 2 keyspaces: shop (1), tax (2)")
+    );
+    ensure!(new.sheaf(&restore("--prefix shop --yes"), 5).await?.error.contains("--keyspace"));
+    ensure!(new.sheaf(&restore("--keyspace tax --yes"), 5).await?.error.contains("restore twice"));
+    ensure!(new.sheaf("keyspace list", 0).await?.output.starts_with("1 keyspace"));
+    new.sheaf(&restore("--yes"), 0).await?;
+    for (at, place) in places.iter().enumerate() {
+        assert_eq!(
+            new.sheaf(&format!("key get owner --raw --keyspace {place}"), 0).await?.output,
+            at.to_string()
+        );
+    }
+
+    other.sheaf("keyspace create mail --id 2 --yes", 0).await?;
+    ensure!(other.sheaf(&restore("--yes"), 5).await?.error.contains("mail has the number 2"));
+    other.sheaf(&restore("--keyspace shop --yes"), 0).await?;
+    other.sheaf("key get owner --keyspace shop --kind txn", 0).await?;
+    other.sheaf("key get owner --keyspace mail --kind txn", 4).await.map(drop)
+}

@@ -36,6 +36,9 @@ pub struct Origin {
     /// The settings and the roles, for people. No restore applies them.
     pub settings: BTreeMap<String, String>,
     pub roles: BTreeMap<String, String>,
+    /// The numbers of the keyspaces by name, with `DEFAULT`. Empty without keyspaces, and below cluster version 4.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub keyspaces: BTreeMap<String, u32>,
 }
 
 /// The keys of one region.

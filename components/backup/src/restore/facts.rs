@@ -57,6 +57,16 @@ impl<O: Objects, C: Stores + Target> Restore<'_, O, C> {
         })
     }
 
+    /// Returns whether the backup has a key in a range. It reads at most two chunks.
+    pub async fn has_keys(&self, range: &KeyRange) -> Result<bool> {
+        for span in self.manifest.spans(range) {
+            if !self.repository.pairs_of(&span).await?.is_empty() {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
     pub(super) async fn check_empty(&self) -> Result<()> {
         let reader = Reader::of_restore(self.cluster, self.options.range.clone());
         let found = reader.first_key().await;

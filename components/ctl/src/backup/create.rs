@@ -137,6 +137,7 @@ fn origin(cluster: &Cluster) -> Origin {
     Origin {
         cluster_id: row.cluster_id.to_string(),
         keys: keys_of(&row),
+        keyspaces: super::keyspaces::names(&cluster.settings),
         settings: setting::values(&row),
         roles: cluster
             .settings

@@ -87,13 +87,14 @@ pub(super) async fn show(Args { place, id, output }: Args) -> Result<Code> {
         );
         let settings = origin.settings.iter().map(|(name, value)| format!("setting {name}: {value}"));
         let roles = origin.roles.iter().map(|(name, role)| format!("role of {name}: {role}"));
+        let keyspaces = origin.keyspaces.iter().map(|(name, id)| format!("keyspace {name}: {id}"));
         let mut data = json!(line);
         data["cluster"] = json!(origin);
         data["timestamp"] = json!(manifest.timestamp);
         data["writes_waited_seconds"] = json!(manifest.held_millis as f64 / 1_000.0);
         Ok(Answer::new("sheaf.backup/v1", data, head)
             .table("", table(&[line]))
-            .foot(settings.chain(roles).map(|text| input::escaped(&text))))
+            .foot(settings.chain(roles).chain(keyspaces).map(|text| input::escaped(&text))))
     };
     output.show(answer).await
 }

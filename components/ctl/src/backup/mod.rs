@@ -3,6 +3,7 @@
 mod create;
 pub(crate) mod failure;
 mod inspect;
+mod keyspaces;
 mod prune;
 pub(crate) mod records;
 mod restore;

@@ -2,13 +2,15 @@
 
 use std::time::Duration;
 
-use backup::{BackupId, Error, Facts, Manifest, Progress, RestoreOptions, Restored, Stores, Tally};
+use backup::{
+    BackupId, Error, Facts, Manifest, Progress, Repository, RestoreOptions, Restored, Stores, Tally,
+};
 use tokio::time::timeout;
-use types::{Feature, KeyMode, memcomparable};
+use types::{Feature, KeyMode, KeyRange, Keyspace, memcomparable};
 
 use super::{
     failure::warn_of_disputes,
-    moments, prompt,
+    keyspaces, moments, prompt,
     records::{keys_text, restore_text},
     storage::{IfMissing, Place, Storage},
     stores::Cluster,
@@ -18,6 +20,7 @@ use crate::{
     Changing, Code, Failure, Result,
     cluster::keys_of,
     key_format::{KeyFormat, RangeArgs},
+    keyspace_args::{KeyspaceArgs, check_full_form},
     print_error, print_line, units,
 };
 
@@ -37,6 +40,8 @@ pub struct Args {
     id: Option<BackupId>,
     #[command(flatten)]
     range: RangeArgs,
+    #[command(flatten)]
+    keyspace: KeyspaceArgs,
     /// The format of keys.
     #[arg(long, value_enum, default_value_t)]
     key_format: KeyFormat,
@@ -56,31 +61,18 @@ pub(super) async fn run(args: Args) -> Result<Code> {
     let mut range = args.range.filled(args.key_format)?;
     let repository = args.place.open(IfMissing::Fail).await?;
     let cluster = Cluster::connect(&args.changing.endpoints).await?;
-    let (cluster_id, key_mode) = (cluster.settings.cluster_id.0, cluster.settings.key_mode);
-    if key_mode != KeyMode::Raw {
+    if args.keyspace.is_named() {
+        // The range depends on the backup's names, and an open restore determines the backup.
+        let open = cluster.restores().await?.open.map(|open| open.range);
+        let whole = Box::pin(prepare(&args, &repository, &cluster, open.unwrap_or_default())).await?;
+        range = Box::pin(keyspaces::stored_range(&args.keyspace, &range, &cluster.settings, &whole)).await?;
+    } else if cluster.settings.key_mode != KeyMode::Raw {
+        if cluster.settings.key_mode == KeyMode::Keyspaces {
+            check_full_form(&range)?;
+        }
         memcomparable::encode_range(&mut range);
     }
-    // Half of the size at which a store splits leaves room to grow.
-    let split_bytes =
-        cluster.status.stores.iter().filter_map(|view| view.stats).map(|stats| stats.region_split_bytes);
-    let region_bytes = split_bytes.filter(|bytes| *bytes > 0).min().unwrap_or(REGION_BYTES_DEFAULT) / 2;
-    let options = RestoreOptions {
-        id: args.id,
-        cluster_id,
-        range: range.clone(),
-        region_bytes,
-        replaces: args.replace,
-        is_resumed: false,
-    };
-    let restore = match repository.restore(&cluster, options).await {
-        Err(Error::NoBackup(id)) => return Err(args.place.no_backup(id)),
-        Err(Error::RestoreOpen(other)) => {
-            let hint = "repeat the command of that restore, or end it: sheaf backup abandon";
-            return refused(&format!("another restore is open. {}", restore_text(&other, key_mode)), hint);
-        }
-        prepared => prepared?,
-    };
-    check_cluster(&args, &cluster, &restore.manifest)?;
+    let restore = Box::pin(prepare(&args, &repository, &cluster, range.clone())).await?;
     let code = warn_of_disputes("the backup", &restore.manifest.disputed_regions(&range));
     let done = Box::pin(carry_out(&args, &cluster, &restore)).await;
     if done.is_err() && args.changing.can_be_agreed() {
@@ -108,8 +100,41 @@ pub(super) async fn abandon(changing: Changing) -> Result<Code> {
     Ok(Code::Done)
 }
 
+/// Chooses the backup for a range of stored keys, and checks that the cluster can take it. It changes nothing.
+async fn prepare<'a>(
+    args: &Args,
+    repository: &'a Repository<Storage>,
+    cluster: &'a Cluster,
+    range: KeyRange,
+) -> Result<Restore<'a>> {
+    let (cluster_id, key_mode) = (cluster.settings.cluster_id.0, cluster.settings.key_mode);
+    // Half of the size at which a store splits leaves room to grow.
+    let split_bytes =
+        cluster.status.stores.iter().filter_map(|view| view.stats).map(|stats| stats.region_split_bytes);
+    let region_bytes = split_bytes.filter(|bytes| *bytes > 0).min().unwrap_or(REGION_BYTES_DEFAULT) / 2;
+    let options = RestoreOptions {
+        id: args.id,
+        cluster_id,
+        range,
+        region_bytes,
+        replaces: args.replace,
+        is_resumed: false,
+    };
+    let restore = match repository.restore(cluster, options).await {
+        Err(Error::NoBackup(id)) => return Err(args.place.no_backup(id)),
+        Err(Error::RestoreOpen(other)) => {
+            let hint = "repeat the command of that restore, or end it: sheaf backup abandon";
+            return refused(&format!("another restore is open. {}", restore_text(&other, key_mode)), hint);
+        }
+        prepared => prepared?,
+    };
+    check_cluster(args, cluster, &restore.manifest)?;
+    Ok(restore)
+}
+
 async fn carry_out(args: &Args, cluster: &Cluster, restore: &Restore<'_>) -> Result<()> {
     let (id, progress, is_dry_run) = (restore.manifest.id, Progress::default(), args.changing.dry_run);
+    let missing = keyspaces::missing(&restore.manifest.origin, &restore.options.range, &cluster.settings)?;
     if args.changing.can_be_agreed() && restore.claim().await?.is_err() {
         print_error(&format!(
             "WARNING: the repository is read-only, so nothing keeps `backup prune` from removing {id}. Stop its schedule."
@@ -129,10 +154,11 @@ async fn carry_out(args: &Args, cluster: &Cluster, restore: &Restore<'_>) -> Res
         check_room(cluster, restore, &facts)?;
     }
     let (changing, danger) = (args.changing.clone(), danger(args, &facts));
-    let consequences = consequences(cluster, restore, &facts);
+    let consequences = consequences(cluster, restore, &facts, &missing);
     if !prompt(move || changing.is_agreed_despite(&consequences, danger.as_deref())).await? {
         return Ok(());
     }
+    keyspaces::create(cluster, missing).await?;
     let Restored { key_count, data_bytes, written_count } =
         watch(&progress, restore.run(&facts, &progress)).await?.map_err(|error| cluster.failure(error))?;
     let written =
@@ -202,7 +228,7 @@ fn check_room(cluster: &Cluster, restore: &Restore<'_>, facts: &Facts) -> Result
     Ok(())
 }
 
-fn consequences(cluster: &Cluster, restore: &Restore<'_>, facts: &Facts) -> String {
+fn consequences(cluster: &Cluster, restore: &Restore<'_>, facts: &Facts, missing: &[Keyspace]) -> String {
     let (manifest, settings) = (&restore.manifest, &cluster.settings);
     let amount = |tally: Tally| {
         format!("{} ({})", units::counted(tally.key_count, "key"), units::size(tally.data_bytes))
@@ -233,7 +259,8 @@ fn consequences(cluster: &Cluster, restore: &Restore<'_>, facts: &Facts) -> Stri
         )),
         (facts.coming.key_count == 0).then(|| "The backup has NO key in this range.".to_owned()),
         (facts.coming.key_count == 0 && settings.key_mode == KeyMode::Keyspaces)
-            .then(|| r"A key begins with its kind and its keyspace, as in r\x00\x00\x01user/.".to_owned()),
+            .then(|| r"Without --keyspace, a key begins with its kind and its keyspace, as in r\x00\x00\x01user/.".to_owned()),
+        keyspaces::plan(&manifest.origin, missing),
         (restore.is_resumed() && !settings.cluster_version.has(Feature::RestoreOwners)).then(|| {
             "End the earlier command first: stores refuse its writes only from cluster version 3 on."
                 .to_owned()
