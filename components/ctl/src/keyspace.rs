@@ -1,9 +1,11 @@
 //! `sheaf keyspace`: the names by which stock clients find their part of a cluster's keys.
 
+use std::ops::RangeInclusive;
+
 use backup::Reader;
 use proto::placement::{ChangeSettings, rehearse::Change};
 use serde_json::json;
-use types::{ClusterSettings, KeyMode, Keyspace};
+use types::{ClusterSettings, KeyMode, KeyRange, Keyspace, memcomparable::decode_key};
 
 use crate::{
     Changing, Code, Context, Failure, Result,
@@ -27,7 +29,8 @@ pub enum Verb {
     Create {
         /// Up to 64 letters, digits, `-` and `_`.
         name: String,
-        /// Its number, with the keys that were written under it. Default: the first one without a name and without keys.
+        /// Its number, with the keys that were written under it. Default: the first one without a name. Required while
+        /// a number without a name has keys.
         #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=i64::from(Keyspace::ID_MAX)))]
         id: Option<u32>,
         #[command(flatten)]
@@ -75,8 +78,18 @@ async fn create(changing: &Changing, name: String, id: Option<u32>) -> Result<Co
     let known = cluster.settings.all_keyspaces().find(|known| known.name == name).map(|known| known.id);
     let id = match id.or(known) {
         Some(id) => id,
-        None => first_free_id(&cluster).await?,
+        None => Box::pin(first_free_id(&cluster)).await?,
     };
+    let similar = cluster.settings.all_keyspaces().find(|other| other.name.eq_ignore_ascii_case(&name));
+    // Restored keys must get their former name, whatever it was.
+    if let Some(similar) = similar.filter(|_| known.is_none())
+        && Box::pin(find_used_id(&cluster, id..=id)).await?.is_none()
+    {
+        return Err(refused(format!(
+            "keyspace {} exists, and {name} differs from it only in case",
+            similar.name
+        )));
+    }
     let keyspace = Keyspace { id, name: name.clone() };
     cluster.settings.clone().add_keyspace(keyspace.clone()).map_err(refused)?;
     let request = ChangeSettings { new_keyspace: Some(keyspace.into()), ..ChangeSettings::default() };
@@ -91,20 +104,33 @@ async fn create(changing: &Changing, name: String, id: Option<u32>) -> Result<Co
     Ok(Code::Done)
 }
 
-/// Stores take keys under any number, and a new application must not find those of another.
+/// Returns the first number without a name. Fails if any such number has keys: they may be this application's, from a backup
+/// without names, or another's.
 async fn first_free_id(cluster: &Cluster) -> Result<u32> {
-    'ids: for id in
-        (1..=Keyspace::ID_MAX).filter(|id| cluster.settings.keyspaces.iter().all(|known| known.id != *id))
-    {
-        for range in Keyspace::stored_ranges(id) {
-            let reader = Reader::new(cluster, range);
-            let first = reader.first_key().await;
-            reader.close().await;
-            if first.map_err(|error| cluster.failure(error))?.is_some() {
-                continue 'ids;
-            }
+    let named = || cluster.settings.all_keyspaces().map(|it| it.id);
+    let gaps = named().zip(named().skip(1).chain([Keyspace::ID_MAX + 1])).map(|(id, next)| id + 1..=next - 1);
+    let gaps: Vec<_> = gaps.filter(|gap| !gap.is_empty()).collect();
+    for gap in &gaps {
+        if let Some(id) = find_used_id(cluster, gap.clone()).await? {
+            return Err(Failure::new(Code::Refused, format!("nothing was done: the number {id} has keys, but no name"))
+                .hint(format!("pass --id {id} if they are this keyspace's, or else another number. To see them: sheaf key scan --keyspace {id}")));
         }
-        return Ok(id);
     }
-    Err(Failure::new(Code::Refused, "every number has keys: name one with --id"))
+    Ok(*gaps.first().expect("there are more numbers than names").start())
+}
+
+/// Returns one of these numbers that has keys.
+async fn find_used_id(cluster: &Cluster, ids: RangeInclusive<u32>) -> Result<Option<u32>> {
+    for (first, last) in
+        Keyspace::stored_ranges(*ids.start()).into_iter().zip(Keyspace::stored_ranges(*ids.end()))
+    {
+        let reader = Reader::new(cluster, KeyRange::new(first.start_key, last.end_key));
+        let found = reader.first_key().await;
+        reader.close().await;
+        let key = found.map_err(|error| cluster.failure(error))?.and_then(|key| decode_key(&key));
+        if let Some(&[_, high, middle, low, ..]) = key.as_deref() {
+            return Ok(Some(u32::from_be_bytes([0, high, middle, low])));
+        }
+    }
+    Ok(None)
 }

@@ -23,9 +23,12 @@ async fn stock_clients_find_their_keys_by_name_also_after_a_restart() -> Result<
     txn.put("owner", "early");
     txn.commit().await?;
     for (words, code) in [
-        ("shop", 0),
-        ("shop", 0),
+        ("shop", 5),
         ("early --id 1", 0),
+        ("shop", 0),
+        ("shop", 0),
+        ("default", 5),
+        ("Shop --id 3", 5),
         ("tax --id 2", 5),
         ("shop --id 9", 5),
         ("a/b", 5),
