@@ -45,6 +45,8 @@ pub enum Feature {
     SyncMarks,
     /// The owner of a restore: in placement's record, in writes, and in the fences of regions.
     RestoreOwners,
+    /// The safe point that a restore raises in the regions whose versions it deletes.
+    RestoreSafePoints,
     /// Encrypted objects in a repository of backups.
     EncryptedBackups,
     /// Requests for locks that exceed the limit of a command by the primary in each lock.
@@ -111,6 +113,7 @@ impl Feature {
             | Feature::Probes => ClusterVersion(3),
             Feature::EntryRefusals
             | Feature::BackupKeyspaces
+            | Feature::RestoreSafePoints
             | Feature::LinkReports
             | Feature::RecoveredSettings
             | Feature::SnapshotSources

@@ -193,3 +193,27 @@ async fn a_restore_brings_the_names_of_its_keyspaces() -> Result<()> {
     other.sheaf("key get owner --keyspace shop --kind txn", 0).await?;
     other.sheaf("key get owner --keyspace mail --kind txn", 4).await.map(drop)
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_restore_refuses_older_snapshots_of_the_keys_that_it_replaces() -> Result<()> {
+    let cluster = start().await?;
+    let (all, mut older) = (cluster.client().await?, Vec::new());
+    for id in 0..3 {
+        let client = all.in_keyspace(KeyspacePart::txn(id))?;
+        client.put("a", "1").await?;
+        older.push((client.begin_transaction(TxnOptions::default()).await?, client));
+    }
+    let repository = cluster.folder().join("backups").display().to_string();
+    cluster.sheaf(&format!("backup create {repository}"), 0).await?;
+    cluster.sheaf(&format!(r"backup restore {repository} --prefix x\x00\x00\x01 --replace --yes"), 0).await?;
+    for (id, (mut txn, client)) in older.into_iter().enumerate() {
+        let read = txn.get("a").await;
+        if id == 1 {
+            ensure!(read.as_ref().is_err_and(|error| error.to_string().contains("safe point")), "{read:?}");
+        } else {
+            assert_eq!(read?, Some("1".into()), "the neighbour {id}");
+        }
+        assert_eq!(client.get("a").await?, Some("1".into()));
+    }
+    Ok(())
+}

@@ -400,6 +400,13 @@ impl Target for Cluster {
     async fn delete(&self, restore: &OpenRestore, range: KeyRange) -> backup::Result<()> {
         let loader = self.writer(restore).await?;
         if let Some(part) = self.txn_part(&range) {
+            // The deletion ends older snapshots in whole regions, so other keys must not share them.
+            if range == restore.range && self.version.get().has(Feature::RestoreSafePoints) {
+                let all = self.txn_part(&KeyRange::ALL).unwrap_or_default();
+                let mut bounds = vec![part.start_key.clone(), part.end_key.clone()];
+                bounds.retain(|key| *key != all.start_key && *key != all.end_key);
+                Box::pin(self.split(bounds)).await?;
+            }
             write("delete the keys", async || loader.destroy(part.clone()).await).await?;
         }
         if self.settings.key_mode != KeyMode::Txn {

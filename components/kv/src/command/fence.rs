@@ -2,10 +2,13 @@
 //! owner's write is refused however late it comes.
 
 use engine::KvEngine;
-use types::{KeyRange, Outcome, RegionId};
+use types::{
+    Feature, KeyRange, Outcome, RegionId, Request,
+    txn::{Timestamp, TxnCommand},
+};
 
 use super::{Bounds, Handler, Invalid, Scope};
-use crate::{Error, Result, Round, keys, value::Malformed};
+use crate::{Error, Result, Round, keys, txn, value::Malformed};
 
 pub(super) struct Fence<'a> {
     pub(super) range: &'a KeyRange,
@@ -34,6 +37,27 @@ impl<'a> Handler<'a> for Fence<'a> {
 #[inline]
 pub fn check(owner: u64, region_id: RegionId, engine: &dyn KvEngine, round: &mut Round) -> Result<()> {
     if owner > 0 && owner < least_owner(region_id, engine, round)? { Err(Error::Fenced) } else { Ok(()) }
+}
+
+/// Applies a request that has passed [`check`]. If a restore deletes versions, the region's safe point rises to the restore's
+/// owner, which is a timestamp. So older snapshots are refused, and do not read as empty.
+#[inline]
+pub fn apply(
+    request: &Request,
+    scope: &Scope<'_>,
+    engine: &dyn KvEngine,
+    round: &mut Round,
+) -> Result<Outcome> {
+    let outcome = super::apply(&request.command, scope, engine, round)?;
+    // Any client can name an owner, but only an operator sets the fence, and never to a future timestamp.
+    if request.owner > 0
+        && matches!(request.command.txn(), Some(TxnCommand::DeleteRange(_)))
+        && scope.version.has(Feature::RestoreSafePoints)
+        && request.owner == least_owner(scope.region_id, engine, round)?
+    {
+        txn::raise_safe_point(Timestamp(request.owner), scope, engine, round)?;
+    }
+    Ok(outcome)
 }
 
 fn least_owner(region_id: RegionId, engine: &dyn KvEngine, round: &mut Round) -> Result<u64> {

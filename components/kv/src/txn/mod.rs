@@ -17,7 +17,7 @@ mod status;
 use engine::KvEngine;
 use types::{
     Outcome,
-    txn::{TxnCommand, TxnOutcome},
+    txn::{Timestamp, TxnCommand, TxnOutcome},
 };
 
 pub(crate) use self::read::TxnReading;
@@ -33,7 +33,7 @@ pub use crate::rows::inherit as inherit_safe_point;
 use crate::{
     Invalid, Result, Round,
     command::{Bounds, Handler, Scope, check_key},
-    keys::TxnRow,
+    keys::{TxnRow, safe_point_key},
 };
 
 /// The handler of all commands of transactions.
@@ -116,4 +116,17 @@ impl<'a> Handler<'a> for Step<'a> {
         }
         Ok(outcome.into())
     }
+}
+
+/// Makes a region refuse the transactions that began before `ts`. It removes no row, so their locks can still be resolved.
+pub(crate) fn raise_safe_point(
+    ts: Timestamp,
+    scope: &Scope<'_>,
+    engine: &dyn KvEngine,
+    round: &mut Round,
+) -> Result<()> {
+    let mut rows = Rows::new(scope, engine, round);
+    rows.raise_point(safe_point_key, ts)?;
+    rows.write();
+    Ok(())
 }

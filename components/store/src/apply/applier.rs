@@ -251,7 +251,7 @@ impl Applier {
             let result = match (fence::check(request.owner, scope.region_id, engine, round), &request.session)
             {
                 (Err(error), _) => Err(error),
-                (Ok(()), None) => kv::command::apply(&request.command, &scope, engine, round),
+                (Ok(()), None) => fence::apply(&request, &scope, engine, round),
                 (Ok(()), Some(stamp)) => {
                     let sessions =
                         OpenSessions::of(self.region.id, &mut self.sessions, engine, &mut effects.sessions)?;

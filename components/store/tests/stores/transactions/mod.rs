@@ -1,6 +1,7 @@
 //! The leader's part of transactions: no version appears below a read, and requests wait for locks.
 
 mod costs;
+mod restores;
 
 use std::time::Duration;
 
