@@ -162,6 +162,9 @@ async fn a_limited_client_learns_nothing_of_other_keys() -> Result<()> {
         [("bank/there".into(), "1".into()), ("shop/a".into(), "1".into())]
     );
     noted(&cluster, "prefix", "may only use keys that begin with").await?;
+    ensure!(
+        cluster.sheaf_as("shop", "key scan --prefix bank/", 5).await?.error.contains("may only use keys")
+    );
 
     cluster.sheaf("role grant shop client --prefix bank/ --yes", 0).await?;
     cluster.sheaf_as("shop", "key get bank/there", 0).await?;

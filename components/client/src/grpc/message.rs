@@ -311,6 +311,10 @@ fn written(region_error: Option<Box<errorpb::Error>>, error: String, token: Wire
 }
 
 fn pairs(region_error: Option<Box<errorpb::Error>>, pairs: Vec<KvPair>, token: WireToken) -> CallResult {
+    // These responses have no field for a text, and no read is too large for the log: this marks a permanent refusal.
+    if let Some(error) = region_error.as_ref().filter(|error| error.raft_entry_too_large.is_some()) {
+        return Err(CallError::Refused(error.message.clone()));
+    }
     check(region_error, String::new())?;
     let pairs = pairs.into_iter().map(|pair| (pair.key, pair.value)).collect();
     Ok((Reply::Read(Answer::Pairs(pairs)), token_of(token)))

@@ -29,6 +29,8 @@ pub(crate) struct Gate {
     pub(crate) timeout: Option<Duration>,
     /// True if the client's connection has only a few requests pending.
     pub(crate) is_light: bool,
+    /// True for the crate `client` from format 4 on. Earlier releases would drop the text of a [`Refusal::Final`].
+    pub(crate) shows_final: bool,
 }
 
 impl Gate {
@@ -51,6 +53,18 @@ impl Gate {
 
     /// Converts a read for the store.
     pub(crate) fn read(
+        self,
+        context: Option<kvrpcpb::Context>,
+        query: impl FnOnce() -> Result<Query, String>,
+    ) -> Result<(RequestContext, Query), Refusal> {
+        // Asking for fewer pairs helps against none of these refusals.
+        self.check_read(context, query).map_err(|refusal| match refusal {
+            Refusal::Text(text) if self.shows_final => Refusal::Final(text),
+            Refusal::Region(_) | Refusal::Text(_) | Refusal::Final(_) => refusal,
+        })
+    }
+
+    fn check_read(
         self,
         context: Option<kvrpcpb::Context>,
         query: impl FnOnce() -> Result<Query, String>,
@@ -209,6 +223,7 @@ mod tests {
         let gate = Gate {
             cluster_id: ClusterId(7),
             key_mode,
+            shows_final: false,
             client: ClientKind::Stock,
             timeout: Some(Duration::from_millis(50)),
             is_light: false,
