@@ -165,6 +165,7 @@ async fn a_limited_client_learns_nothing_of_other_keys() -> Result<()> {
     ensure!(
         cluster.sheaf_as("shop", "key scan --prefix bank/", 5).await?.error.contains("may only use keys")
     );
+    ensure!(cluster.sheaf_as("shop", "key export", 5).await?.error.contains("needs the role operator"));
 
     cluster.sheaf("role grant shop client --prefix bank/ --yes", 0).await?;
     cluster.sheaf_as("shop", "key get bank/there", 0).await?;

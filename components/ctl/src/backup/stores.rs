@@ -66,7 +66,16 @@ pub(crate) struct Cluster {
 
 impl Cluster {
     pub(crate) async fn connect(endpoints: &Endpoints) -> Result<Cluster> {
-        Cluster::behind(endpoints.context()?).await
+        let given = endpoints.context()?;
+        match Cluster::behind(given.clone()).await {
+            // The status asks only for the role reader. The refusal of this call names the role that the command needs.
+            Err(refusal) if refusal.code() == Code::Refused => {
+                let question = async |channel| BackupClient::new(channel).get_restores(GetRestores {}).await;
+                let asked = Box::pin(given.call(RESTORES_TIMEOUT, "use the cluster's data", question)).await;
+                Err(asked.err().filter(|failure| failure.code() == Code::Refused).unwrap_or(refusal))
+            }
+            connected => connected,
+        }
     }
 
     pub(crate) async fn behind(given: Context) -> Result<Cluster> {
