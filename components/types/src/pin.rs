@@ -13,6 +13,8 @@ pub struct Pin {
     /// `None`: until an operator releases it.
     pub until: Option<WallTime>,
     pub author: String,
+    /// The stores of the pinned replicas, while the region has further voters. Else it is empty.
+    pub original_stores: Vec<StoreId>,
 }
 
 /// The subject of a pin.
@@ -47,6 +49,18 @@ impl Pin {
     pub fn fits(&self, peers: &[PeerIdentity]) -> bool {
         self.store_id
             .is_none_or(|id| peers.iter().any(|peer| peer.store_id == id && peer.role != PeerRole::Learner))
+    }
+
+    /// Follows a change of the region's peers. A pin of replicas remembers its stores while the region has more voters, so
+    /// that the added ones go first. Once the number is as it was, the pin holds the voters that the region then has.
+    pub fn follow(&mut self, old: &[PeerIdentity], new: &[PeerIdentity]) {
+        let is_voter = |peer: &&PeerIdentity| peer.role != PeerRole::Learner;
+        if self.kind == PinKind::Copies && self.original_stores.is_empty() {
+            self.original_stores = old.iter().filter(is_voter).map(|peer| peer.store_id).collect();
+        }
+        if new.iter().filter(is_voter).count() <= self.original_stores.len() {
+            self.original_stores.clear();
+        }
     }
 
     /// Returns whether one region can keep all pins of two neighbours.

@@ -73,6 +73,8 @@ pub enum Feature {
     EntryRefusals,
     /// The unreachable stores in a store's report, and the missing witnesses in its vitals.
     LinkReports,
+    /// The stores that a region with pinned replicas had before it got more.
+    PinnedStores,
     /// The settings in the surveys of a recovery, and the order that gives every survivor the newest ones.
     RecoveredSettings,
     /// The store from which a replica has got its last snapshot, in its apply state and in its digests.
@@ -115,6 +117,7 @@ impl Feature {
             | Feature::BackupKeyspaces
             | Feature::RestoreSafePoints
             | Feature::LinkReports
+            | Feature::PinnedStores
             | Feature::RecoveredSettings
             | Feature::SnapshotSources
             | Feature::DisputeRows => ClusterVersion(4),

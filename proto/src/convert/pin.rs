@@ -7,7 +7,7 @@ use types::{Pin, PinKind, PinTime};
 use super::{Error, Field, Result};
 use crate::placement as wire;
 
-messages! { Pin => wire::Pin { kind, store_id, until as until_millis, author } }
+messages! { Pin => wire::Pin { kind, store_id, until as until_millis, author, original_stores as original_store_ids } }
 
 enums! { PinKind => wire::PinKind { Split as Split, Copies as Copies, Leader as Leader } }
 

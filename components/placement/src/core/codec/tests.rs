@@ -152,6 +152,7 @@ fn route(id: u64) -> RegionRoute {
             kind: types::PinKind::Leader,
             store_id: Some(StoreId(2)),
             until: None,
+            original_stores: vec![StoreId(3)],
             author: "ada".to_owned(),
         }],
         soundness: types::Soundness {

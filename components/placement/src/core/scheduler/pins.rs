@@ -1,6 +1,6 @@
 //! The freedom that pins leave to the schedulers, and the return of a leadership to its pinned store.
 //!
-//! Repair and locality overrule pins, but spare a pinned leader's copy if another one serves as well.
+//! Repair and locality overrule pins, but spare a pinned copy if another one serves as well.
 //! A pinned region counts for its stores, so balancing makes up for it with the others.
 
 use types::{Goal, PeerRole, Pin, PinKind, Region, StoreId};

@@ -14,7 +14,7 @@
 
 use std::{cmp::Reverse, collections::BTreeMap, fmt, time::Duration};
 
-use types::{Goal, Objection, PeerId, PeerIdentity, PeerRole, Region, RegionId, StoreId};
+use types::{Goal, Objection, PeerId, PeerIdentity, PeerRole, Pin, Region, RegionId, StoreId};
 
 use super::{Change, ClusterView, Eligibility, Plan, damage, tie_break};
 
@@ -53,7 +53,7 @@ pub(crate) struct Stuck {
 pub(super) fn repair(view: &mut ClusterView<'_>, Plan { goals, stuck, .. }: &mut Plan) {
     if view.placement_group_changing.is_none()
         && let Some(group) = view.placement_group
-        && let Some(change) = goal_or_note(group, view.group_troubled_peers, None, view, stuck)
+        && let Some(change) = goal_or_note(group, view.group_troubled_peers, &[], view, stuck)
     {
         // The group's head start begins now: no other change does.
         view.placement_group_changing = Some(Duration::ZERO);
@@ -74,7 +74,7 @@ pub(super) fn repair(view: &mut ClusterView<'_>, Plan { goals, stuck, .. }: &mut
         if is_complete {
             None
         } else {
-            goal_or_note(summary.region, summary.troubled_peers, summary.pinned_leader(), view, stuck)
+            goal_or_note(summary.region, summary.troubled_peers, summary.pins, view, stuck)
         }
     });
 }
@@ -94,7 +94,7 @@ pub(crate) fn provisional_voters_max(voter_count: usize) -> usize {
 fn goal_or_note(
     region: &Region,
     troubled: [&[PeerId]; 2],
-    pinned: Option<StoreId>,
+    pins: &[Pin],
     view: &mut ClusterView<'_>,
     stuck: &mut BTreeMap<StoreId, Stuck>,
 ) -> Option<Change> {
@@ -103,7 +103,7 @@ fn goal_or_note(
     } else if let Some(change) = damage::heal(region, troubled, view) {
         Ok(Some(change))
     } else {
-        goal_for(region, troubled, pinned, view)
+        goal_for(region, troubled, pins, view)
     };
     let obstacle = match goal {
         Ok(goal) => return goal,
@@ -120,7 +120,7 @@ fn goal_or_note(
 fn goal_for(
     region: &Region,
     troubled: [&[PeerId]; 2],
-    pinned: Option<StoreId>,
+    pins: &[Pin],
     view: &mut ClusterView<'_>,
 ) -> Result<Option<Change>, Obstacle> {
     let voters = voters_of(region);
@@ -138,7 +138,7 @@ fn goal_for(
     }
     if is_group || view.is_trimming {
         // The placement group shrinks with the cluster. Else regions keep the voters that an operator has added.
-        view.keep_best(region, troubled, pinned, &mut staying, wanted);
+        view.keep_best(region, troubled, pins, &mut staying, wanted);
     }
     let count_min = voters.len().min(wanted);
     let arriving = arriving(region, &staying, count_min, wanted, view);
@@ -260,12 +260,12 @@ impl ClusterView<'_> {
     }
 
     /// Keeps at most `count` stores. Sound copies on live stores that are not provisional go before others, then those that keep
-    /// the voters apart, then a pinned leader's, then those on the emptiest stores.
+    /// the voters apart, then a pinned leader's, then pinned ones, then those on the emptiest stores.
     fn keep_best(
         &self,
         region: &Region,
         troubled: [&[PeerId]; 2],
-        pinned: Option<StoreId>,
+        pins: &[Pin],
         stores: &mut Vec<StoreId>,
         count: usize,
     ) {
@@ -278,7 +278,17 @@ impl ClusterView<'_> {
                 let store = self.store(*id);
                 let worth = region.find_peer_on(*id).map(|peer| (copies.facts)(&peer).worth());
                 let colocation = self.colocation(&[&stores[..at], &[*id]].concat());
-                (Reverse(worth), store.is_provisional, colocation, pinned != Some(*id), store.fullness(), *id)
+                let is_pinned_leader = pins.iter().any(|pin| pin.store_id == Some(*id));
+                let is_pinned = pins.iter().any(|pin| pin.original_stores.contains(id));
+                (
+                    Reverse(worth),
+                    store.is_provisional,
+                    colocation,
+                    !is_pinned_leader,
+                    !is_pinned,
+                    store.fullness(),
+                    *id,
+                )
             };
             let best = (at..stores.len()).min_by_key(|place| rank(&stores[*place])).unwrap_or(at);
             stores.swap(at, best);

@@ -129,6 +129,9 @@ impl Pins {
         txn: &Transaction,
     ) -> Vec<Pin> {
         let mut pins = self.drafted_pins(parent.id, txn).to_vec();
+        if cluster.settings.cluster_version.has(Feature::PinnedStores) {
+            pins.iter_mut().for_each(|pin| pin.follow(&parent.peers, &new.peers));
+        }
         // One report may show that an operation has reached its goal, and that the region was split after that.
         if let Some(operation) = cluster.operations.find_by_region(parent.id).filter(|_| new.id != parent.id)
             && let Some((pin, time)) = pin_of(cluster, operation)
@@ -181,5 +184,5 @@ pub(super) fn pin_of(cluster: &Cluster, operation: &Operation) -> Option<(Pin, P
 
 fn new_pin(cluster: &Cluster, kind: PinKind, store_id: Option<StoreId>, time: PinTime, author: &str) -> Pin {
     let until = time.length().map(|length| cluster.wall_after(length));
-    Pin { kind, store_id, until, author: author.to_owned() }
+    Pin { kind, store_id, until, author: author.to_owned(), original_stores: Vec::new() }
 }
