@@ -75,7 +75,7 @@ pub enum Name {
     SessionLife,
     /// The zones whose stores should lead, separated by commas, or `any`.
     LeaderZones,
-    /// The idle time after which small neighbouring regions are merged, from 10s to 365d, or `never`.
+    /// The time with little load after which small neighbouring regions are merged, from 10s to 365d, or `never`.
     MergeAfter,
     /// The age of the last backup at which `sheaf check` and an alert report it, from 1s to 365d, or `never`. It needs cluster
     /// version 2.

@@ -5,14 +5,15 @@
 
 use std::{
     collections::{BTreeMap, HashMap, VecDeque},
-    sync::Arc,
+    sync::{Arc, OnceLock},
 };
 
 use actor::give_back;
 use bytes::Bytes;
 use foldhash::fast::FixedState;
+use kv::read::Reading;
 use parking_lot::Mutex;
-use types::{Answer, RegionId};
+use types::{Answer, Command, RegionId, SizeEffect};
 
 use crate::limits::{SAMPLE_STRIDE, SAMPLES_MAX};
 
@@ -25,6 +26,9 @@ pub struct RegionLoad {
     pub written_bytes: u64,
     /// Bytes of the keys and values in the answers.
     pub read_bytes: u64,
+    /// The requests among these that only pass through: deletions of ranges, and reads of many keys that return none. Each
+    /// region in their way costs one more, so they are no reason to keep regions apart.
+    pub passing_count: u64,
 }
 
 /// One consumer's counts. They grow with the regions that have had requests, until the consumer takes them.
@@ -37,6 +41,8 @@ pub struct LoadMeter {
 #[derive(Default)]
 pub(crate) struct Loads {
     meters: Mutex<Vec<HashMap<RegionId, RegionLoad, FixedState>>>,
+    /// The place of [`LoadMeter::shared`] among them.
+    shared_at: OnceLock<usize>,
     /// The last sampled keys of each region.
     samples: Mutex<BTreeMap<RegionId, VecDeque<Bytes>>>,
 }
@@ -64,6 +70,11 @@ impl LoadMeter {
         LoadMeter { loads: Arc::clone(loads), at: meters.len() - 1 }
     }
 
+    /// Returns the meter of the callers that keep none.
+    pub(crate) fn shared(loads: &Arc<Loads>) -> LoadMeter {
+        LoadMeter { loads: Arc::clone(loads), at: *loads.shared_at.get_or_init(|| LoadMeter::new(loads).at) }
+    }
+
     /// Returns the load since the last call, of the regions that had any.
     #[must_use]
     pub fn take(&self) -> BTreeMap<RegionId, RegionLoad> {
@@ -73,21 +84,24 @@ impl LoadMeter {
 }
 
 impl Tally {
-    pub(crate) fn count_write(&mut self, region_id: RegionId, bytes: usize) {
+    pub(crate) fn count_write(&mut self, region_id: RegionId, command: &Command) {
+        let written_bytes = kv::command::size_bytes(command) as u64;
+        let passing_count = u64::from(matches!(command.size_effect(), SizeEffect::RemovesRange));
         self.add(
             region_id,
-            RegionLoad { write_count: 1, written_bytes: bytes as u64, ..RegionLoad::default() },
+            RegionLoad { write_count: 1, written_bytes, passing_count, ..RegionLoad::default() },
         );
     }
 
-    pub(crate) fn count_read(&mut self, region_id: RegionId, answer: &Answer) {
+    pub(crate) fn count_read(&mut self, region_id: RegionId, reading: &Reading, answer: &Answer) {
         let bytes = match answer {
             Answer::Value(value) => value.as_ref().map_or(0, |value| value.len()),
             Answer::Pairs(pairs) => pairs.iter().map(|(key, value)| key.len() + value.len()).sum(),
             Answer::Txn(answer) => answer.size_bytes(),
             Answer::Ttl(_) | Answer::Checksum { .. } => 0,
         };
-        self.add(region_id, RegionLoad { read_count: 1, read_bytes: bytes as u64, ..RegionLoad::default() });
+        let (read_bytes, passing_count) = (bytes as u64, u64::from(bytes == 0 && !reading.is_short()));
+        self.add(region_id, RegionLoad { read_count: 1, read_bytes, passing_count, ..RegionLoad::default() });
     }
 
     /// Keeps the key of some requests. It is a copy, which keeps no message or entry in memory.
@@ -135,5 +149,6 @@ impl RegionLoad {
         self.read_count += other.read_count;
         self.written_bytes += other.written_bytes;
         self.read_bytes += other.read_bytes;
+        self.passing_count += other.passing_count;
     }
 }

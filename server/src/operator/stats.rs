@@ -166,7 +166,7 @@ pub(crate) fn take_sizes(all: &mut [Vitals]) -> BTreeMap<RegionId, RegionSize> {
 }
 
 fn load_of((region_id, load): (RegionId, store::RegionLoad)) -> RegionLoad {
-    let store::RegionLoad { write_count, read_count, written_bytes, read_bytes } = load;
+    let store::RegionLoad { write_count, read_count, written_bytes, read_bytes, .. } = load;
     RegionLoad { region_id: region_id.0, writes: write_count, reads: read_count, written_bytes, read_bytes }
 }
 

@@ -57,6 +57,21 @@ async fn a_thousand_regions_become_one_after_their_keys_are_deleted() -> Result<
     Ok(())
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn empty_regions_merge_while_a_purge_passes_through_them() -> Result<()> {
+    let cluster = Cluster::start(Options { stores: 1, ..Options::default() }).await?;
+    cluster.split_at(&["b", "c", "d"].map(String::from)).await?;
+    region_ids(&cluster, 4).await?;
+    cluster.sheaf("setting set merge_after 10s --yes", 0).await?;
+    let client = cluster.client().await?;
+    eventually("one region", MERGED_WITHIN, async || {
+        client.delete_range(types::KeyRange::new("a", "z")).await?;
+        ensure!(cluster.regions().await?.len() == 1);
+        Ok(())
+    })
+    .await
+}
+
 /// Waits until there are `count` regions, and returns their ids in the order of their keys.
 async fn region_ids(cluster: &Cluster, count: usize) -> Result<Vec<u64>> {
     let mut ids = Vec::new();

@@ -315,10 +315,11 @@ pub const RECORD_TEXT_BYTES_MAX: usize = 256;
 /// Labels of a store.
 pub const RECORD_LABELS_MAX: usize = 32;
 
-/// The interval at which a store lists the regions that clients use, while placement merges regions.
-pub const USAGE_INTERVAL: Duration = Duration::from_secs(3);
+/// The time for which a region has to be in use before that puts off its merge, and the pause that ends such a run. No shorter
+/// load moves or splits anything.
+pub(crate) const USE_TIME: Duration = OVERLOAD_TIME;
 
-/// The shortest time without use after which the settings let regions merge: two lists of used regions may be lost.
+/// The shortest time without use after which the settings let regions merge: a run of use counts by then.
 pub const MERGE_AFTER_MIN: Duration = Duration::from_secs(10);
 
 /// The longest such time: a year.
@@ -398,6 +399,10 @@ pub const BUSY_RATE_MIN: u64 = 10;
 /// Regions that a store reports so.
 pub const BUSY_REGIONS_MAX: usize = 256;
 
+/// Requests a second, beside those that pass through, from which a region may be split for its load. One part then has twice
+/// the rate that keeps it from merging.
+pub(crate) const SPLIT_RATE_MIN: u64 = 4 * BUSY_RATE_MIN;
+
 /// The most requests a second that a report is believed to mean. Sums and products of rates then fit their types.
 pub const RATE_MAX: u64 = 1 << 32;
 
@@ -461,6 +466,9 @@ pub const VERDICTS_MAX: usize = 1_024;
 
 /// The time after which a leadership returns to its pinned store. A store that has handed over reports its reason by then.
 pub const PINNED_LEADER_WAIT: Duration = Duration::from_secs(2);
+
+#[deprecated = "use `TRAFFIC_INTERVAL`"]
+pub const USAGE_INTERVAL: Duration = TRAFFIC_INTERVAL;
 
 #[deprecated = "use `BOOTSTRAPPED_REGIONS_MAX`"]
 pub const FOUNDED_REGIONS_MAX: usize = BOOTSTRAPPED_REGIONS_MAX;

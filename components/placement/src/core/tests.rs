@@ -101,10 +101,6 @@ impl Locals for Here {
         false
     }
 
-    fn take_used_regions(&self) -> Vec<RegionId> {
-        Vec::new()
-    }
-
     fn region_room(&self) -> usize {
         usize::MAX
     }

@@ -477,16 +477,13 @@ impl Locals for Here {
         self.0.take_unconfirmed_removal()
     }
 
-    fn take_used_regions(&self) -> Vec<RegionId> {
-        self.0.take_used_regions()
-    }
-
     fn take_requests(&self) -> BTreeMap<RegionId, Requests> {
         let mut keys = self.0.take_sampled_keys();
         let requests = self.1.take().into_iter().map(|(id, load)| {
             let read_count = load.read_count + load.read_bytes / REQUEST_BYTES;
             let write_count = load.write_count + load.written_bytes / REQUEST_BYTES;
-            (id, Requests { read_count, write_count, keys: keys.remove(&id).unwrap_or_default().into() })
+            let keys = keys.remove(&id).unwrap_or_default().into();
+            (id, Requests { read_count, write_count, passing_count: load.passing_count, keys })
         });
         requests.collect()
     }

@@ -66,7 +66,7 @@ impl Effects {
     ) {
         if result.is_ok() {
             self.load.sample(region_id, || command.first_key());
-            self.load.count_write(region_id, kv::command::size_bytes(&command));
+            self.load.count_write(region_id, &command);
         }
         let responder = match (command, &result) {
             (Command::Txn(command), Ok(Outcome::Txn(outcome))) => {

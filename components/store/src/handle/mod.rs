@@ -117,12 +117,11 @@ impl Store {
     fn partition_overloaded(&self, mut proposals: Vec<Proposal>) -> (Vec<Responder<Outcome>>, Vec<Proposal>) {
         let mut overloads = Vec::with_capacity(proposals.len());
         for run in proposals.chunk_by(|one, other| one.context.region_id == other.context.region_id) {
-            let overload = self.inner.views.find(run[0].context.region_id).map_or(Overload::None, |view| {
-                view.update(|state| {
-                    state.was_used = true;
-                    state.overload.arrive(run.len())
-                })
-            });
+            let overload = self
+                .inner
+                .views
+                .find(run[0].context.region_id)
+                .map_or(Overload::None, |view| view.update(|state| state.overload.arrive(run.len())));
             overloads.extend(run.iter().map(|_| overload));
         }
         let mut overloads = overloads.into_iter();
@@ -324,15 +323,11 @@ impl Store {
         self.inner.views.len()
     }
 
-    /// Returns the regions that clients have read or written here since the last call.
+    /// Returns the regions that clients have read or written here since the last call. The first call begins the count.
     #[must_use]
+    #[deprecated = "use `meter_load`"]
     pub fn take_used_regions(&self) -> Vec<RegionId> {
-        let views = self.inner.views.all().into_iter();
-        views
-            .filter_map(|view| {
-                view.update(|state| std::mem::take(&mut state.was_used).then_some(state.region_id))
-            })
-            .collect()
+        LoadMeter::shared(&self.inner.loads).take().into_keys().collect()
     }
 
     /// Returns the size above which this store splits a region; zero if it splits none.

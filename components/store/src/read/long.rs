@@ -97,7 +97,7 @@ impl LongRead {
             match advanced {
                 Ok(Some(answer)) => {
                     drop(self.room);
-                    load.count_read(self.region.id, &answer);
+                    load.count_read(self.region.id, &self.reading, &answer);
                     self.responder.reply_with(Ok(answer), self.token);
                 }
                 Ok(None) => return self.reserve(),

@@ -37,7 +37,7 @@ use kv::{
 };
 use metrics::{Counter, counter};
 use telemetry::names;
-use types::{Index, Instant, Region, Token, txn::TxnQuery};
+use types::{Index, Instant, Region, Token};
 
 pub(crate) use self::long::DiskReader;
 use self::{deletions::report_deletions, replica::find_own_route, round_snapshot::RoundSnapshot};
@@ -250,7 +250,7 @@ impl ReadWorker {
         match begun {
             Ok((reading, Some(answer))) => {
                 report_deletions(region.id, &reading, &self.parts);
-                self.load.count_read(region.id, &answer);
+                self.load.count_read(region.id, &reading, &answer);
                 responder.reply_with(Ok(answer), token);
             }
             Ok((reading, None)) => self.long.extend(LongRead::reserve(LongRead {
@@ -293,8 +293,6 @@ impl ReadWorker {
             check_peer(store_id, state.peer, &read.request.context)?;
             let route = find_route(state, &read.request.context, now, &self.parts.health)?;
             state.was_read |= route.needs_lease();
-            // Else the lock resolver's scans would keep every region from being merged.
-            state.was_used |= !matches!(read.request.query.txn(), Some(TxnQuery::Locks(_)));
             state.has_replica_readers |= read.request.context.replica_read.is_some();
             Ok(route)
         });

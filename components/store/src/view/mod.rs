@@ -62,8 +62,6 @@ pub(crate) struct ViewState {
     /// True if the region was read under the lease since its peer looked last. Such reads do not reach the raft worker,
     /// and have to keep the region awake.
     pub(crate) was_read: bool,
-    /// True if a client has read or written here since placement asked last.
-    pub(crate) was_used: bool,
     /// True if a client that also reads from followers has come since the region woke.
     pub(crate) has_replica_readers: bool,
     pub(crate) is_asleep: bool,
@@ -124,7 +122,6 @@ impl ViewState {
             lease_blocked_to: Index::default(),
             installing_to: Index::default(),
             was_read: false,
-            was_used: false,
             has_replica_readers: false,
             is_asleep: false,
             is_quarantined: false,

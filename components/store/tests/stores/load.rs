@@ -1,7 +1,7 @@
 //! The load that a store counts for its regions.
 
-use store::RegionLoad;
-use types::{KeyRange, Query, RegionId, Scan, StoreId};
+use store::{RegionLoad, RequestContext};
+use types::{Command, KeyRange, Query, RegionId, Scan, StoreId};
 
 use super::{FIRST, cluster::Cluster};
 
@@ -40,4 +40,20 @@ fn a_scan_of_many_slices_counts_once() {
     cluster.read(FIRST, Query::Scan(scan)).expect("it leads");
     let load = RegionLoad { read_count: 1, read_bytes: 40 * 100_002, ..RegionLoad::default() };
     assert_eq!(meter.take(), [(RegionId::FIRST, load)].into());
+}
+
+#[test]
+fn a_purge_and_an_empty_scan_only_pass_through_and_a_missed_get_does_not() {
+    let mut cluster = Cluster::with_stores(1);
+    cluster.put(FIRST, "key", "value").expect("it leads");
+    let meter = cluster.store(FIRST).meter_load();
+    let context = RequestContext { region_id: RegionId::FIRST, ..RequestContext::default() };
+    cluster
+        .submit(FIRST, context, Command::DeleteRange { range: KeyRange::new("a", "z") })
+        .expect("it leads");
+    let scan = Scan { range: KeyRange::ALL, limit: 100, is_key_only: false, is_reverse: false };
+    cluster.read(FIRST, Query::Scan(scan)).expect("it leads");
+    cluster.read(FIRST, Query::Get { key: "key".into() }).expect("it leads");
+    let load = meter.take()[&RegionId::FIRST];
+    assert_eq!((load.write_count, load.read_count, load.passing_count), (1, 2, 2));
 }

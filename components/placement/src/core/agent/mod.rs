@@ -44,7 +44,7 @@ use super::{
         protocol::{Caller, Message, OrphanPeer, RegionGoal, ReportAnswer, Request, Response, StoreReport},
         request::RelayedChange,
     },
-    limits::{CACHE_ROUTES_MAX, ORPHAN_INTERVAL, REPORT_REGIONS_MAX, USAGE_INTERVAL},
+    limits::{CACHE_ROUTES_MAX, ORPHAN_INTERVAL, REPORT_REGIONS_MAX},
     state::{directory::first_page, identity::Identity, ids::IdBlock},
 };
 
@@ -61,9 +61,6 @@ pub(crate) trait Locals: Send {
 
     /// Returns whether a peer has heard of its removal since the last call, but from too few stores to believe it.
     fn take_unconfirmed_removal(&self) -> bool;
-
-    /// Returns the regions that clients have used since the last call.
-    fn take_used_regions(&self) -> Vec<RegionId>;
 
     /// Returns the requests to each region since the last call.
     fn take_requests(&self) -> BTreeMap<RegionId, Requests> {
@@ -148,8 +145,6 @@ pub(crate) struct Agent {
     gauge: Gauge,
     /// The time at which the agent next lists peers that know no leader.
     orphan_at: Instant,
-    /// The time at which it next lists the regions that clients use.
-    usage_at: Instant,
     /// The load in the last heartbeat.
     load: StoreLoad,
     next_request_id: u64,
@@ -183,7 +178,6 @@ impl Agent {
             last_digests: BTreeMap::new(),
             gauge: Gauge::default(),
             orphan_at: Instant::ZERO + ORPHAN_INTERVAL,
-            usage_at: Instant::ZERO,
             load: StoreLoad::default(),
             // Processes of one store begin with different ids, so that no process takes an answer to the one before it.
             next_request_id: (seed >> 1) | 1,
@@ -353,13 +347,13 @@ impl Agent {
             let orphans = self.locals.orphan_peers().into_iter();
             report.orphan_peers = first_page(orphans, REPORT_REGIONS_MAX, |it| it.start_key.len()).collect();
         }
-        if self.usage_at <= self.now && !self.settings.merge_after.is_zero() {
-            self.usage_at = self.now + USAGE_INTERVAL;
-            report.used_regions = self.locals.take_used_regions();
-        }
         if self.gauge.is_due(self.now) {
             let tenure_of = |id| self.reports.tenure_of(id);
-            report.traffic = Some(self.gauge.measure(self.now, self.locals.take_requests(), tenure_of));
+            let (traffic, used) = self.gauge.measure(self.now, self.locals.take_requests(), tenure_of);
+            report.traffic = Some(traffic);
+            if !self.settings.merge_after.is_zero() {
+                report.used_regions = used;
+            }
         }
         report.unreachable.clone_from(&self.unreachable);
         report.damaged_peers = self.locals.damaged_peers();

@@ -1,4 +1,7 @@
 //! The requests that this store answers, as rates for the placement leader, and the keys that would halve them.
+//!
+//! A region is *in use* while it is busy with other requests than those that pass through it. Only such a region gets a key
+//! for a split, and only such a region is kept from merging. So no steady load causes splits and merges in turn.
 
 use std::{cmp::Reverse, collections::BTreeMap};
 
@@ -7,7 +10,7 @@ use types::{Instant, RegionId, Term};
 
 use crate::core::{
     api::protocol::{BusyRegion, Spread, Traffic},
-    limits::{BUSY_RATE_MIN, BUSY_REGIONS_MAX, SPREAD_KEYS_MIN, TRAFFIC_INTERVAL},
+    limits::{BUSY_RATE_MIN, BUSY_REGIONS_MAX, SPLIT_RATE_MIN, SPREAD_KEYS_MIN, TRAFFIC_INTERVAL},
     state::directory::first_page,
 };
 
@@ -16,6 +19,8 @@ use crate::core::{
 pub(crate) struct Requests {
     pub read_count: u64,
     pub write_count: u64,
+    /// Those among them that only pass through the region.
+    pub passing_count: u64,
     /// The keys of some of them.
     pub keys: Vec<Bytes>,
 }
@@ -36,20 +41,23 @@ impl Gauge {
         now.since(self.measured_at) >= TRAFFIC_INTERVAL * 9 / 10
     }
 
-    /// Ends an interval. `tenure_of` returns `None` for a region that is not led here.
+    /// Ends an interval, and returns its traffic and the regions in use. `tenure_of` returns `None` for a region that is not led here.
     pub(super) fn measure(
         &mut self,
         now: Instant,
         mut regions: BTreeMap<RegionId, Requests>,
         tenure_of: impl Fn(RegionId) -> Option<Tenure>,
-    ) -> Traffic {
+    ) -> (Traffic, Vec<RegionId>) {
         let millis = now.since(std::mem::replace(&mut self.measured_at, now)).as_millis().max(1);
         let rate = |count: u64| u64::try_from(u128::from(count) * 1_000 / millis).unwrap_or(u64::MAX);
         let (mut last, mut busy, mut other_count) = (std::mem::take(&mut self.last), Vec::new(), 0);
         for id in last.keys() {
             regions.entry(*id).or_default();
         }
-        for (region_id, Requests { read_count, write_count, mut keys }) in regions {
+        let mut used = Vec::new();
+        for (region_id, Requests { read_count, write_count, passing_count, mut keys }) in regions {
+            let own_count = (read_count + write_count).saturating_sub(passing_count);
+            used.extend((rate(own_count) >= BUSY_RATE_MIN).then_some(region_id));
             let is_busy = rate(read_count + write_count) >= BUSY_RATE_MIN;
             let (tenure, before) = (tenure_of(region_id), last.remove(&region_id));
             keys.sort_unstable();
@@ -59,6 +67,8 @@ impl Gauge {
             match before {
                 Some((earlier, middle)) if tenure == Some(earlier) => {
                     let (read_rate, write_rate) = (rate(read_count), rate(write_count));
+                    // One part of a split has to stay in use, or the two would merge again.
+                    let middle = middle.filter(|_| rate(own_count) >= SPLIT_RATE_MIN);
                     busy.push(BusyRegion {
                         region_id,
                         read_rate,
@@ -77,7 +87,7 @@ impl Gauge {
         };
         let rest = busy.split_off(first_page(busy.iter(), BUSY_REGIONS_MAX, key_bytes).count());
         let rest_rate: u64 = rest.iter().map(|region| region.read_rate + region.write_rate).sum();
-        Traffic { regions: busy, other_rate: rate(other_count) + rest_rate }
+        (Traffic { regions: busy, other_rate: rate(other_count) + rest_rate }, used)
     }
 }
 
@@ -120,8 +130,8 @@ mod tests {
         for (term, keys) in intervals {
             now += TRAFFIC_INTERVAL;
             let keys = keys.iter().map(|key| Bytes::from(format!("{key:03}"))).collect();
-            let requests = [(RegionId(2), Requests { read_count: 0, write_count: 200, keys })].into();
-            traffic = gauge.measure(now, requests, |_| Some((Term(*term), 1)));
+            let requests = [(RegionId(2), Requests { write_count: 200, keys, ..Requests::default() })].into();
+            traffic = gauge.measure(now, requests, |_| Some((Term(*term), 1))).0;
         }
         traffic
     }
@@ -141,6 +151,21 @@ mod tests {
         assert_eq!(spread(0..20, (0..5).chain([7; 15])), Spread::OneKey("007".into()));
         assert_eq!(spread(0..20, (0..10).chain([10; 10])), Spread::Middle("010".into()));
         assert_eq!(spread(0..5, 0..5), Spread::Unknown);
+    }
+
+    #[test]
+    fn requests_that_pass_through_neither_split_a_region_nor_keep_it_in_use() {
+        for (own_count, is_used, is_divisible) in [(19, false, false), (20, true, false), (80, true, true)] {
+            let keys = (0..20_u8).map(|key| Bytes::from(vec![key])).collect();
+            let requests = Requests { read_count: 9_000, write_count: own_count, passing_count: 9_000, keys };
+            let mut gauge = Gauge::default();
+            let [_, (traffic, used)] = [1, 2].map(|number: u32| {
+                let regions = [(RegionId(2), requests.clone())].into();
+                gauge.measure(Instant::ZERO + TRAFFIC_INTERVAL * number, regions, |_| Some((Term(1), 1)))
+            });
+            assert_eq!(used == [RegionId(2)], is_used);
+            assert_eq!(matches!(traffic.regions[0].spread, Spread::Middle(_)), is_divisible);
+        }
     }
 
     #[test]

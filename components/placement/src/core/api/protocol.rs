@@ -65,7 +65,7 @@ pub(crate) struct StoreReport {
     pub siblings: Vec<Region>,
     /// Peers on the store that know no leader. The store lists them once a minute.
     pub orphan_peers: Vec<OrphanPeer>,
-    /// Regions that clients have used on the store since it listed them last. It does so only while placement merges.
+    /// Regions that were in use on the store in its last measurement. It lists them only while placement merges.
     pub used_regions: Vec<RegionId>,
     /// `None`: the store has not measured it anew.
     pub traffic: Option<Traffic>,

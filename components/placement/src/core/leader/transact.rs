@@ -286,7 +286,10 @@ impl Serving {
         });
         // An operator may split a region ahead of its load.
         for split in replacements.iter().filter(|replacement| replacement.added.len() > 1) {
-            split.added.iter().for_each(|region| self.cluster.reported.note_use(self.cluster.now, region.id));
+            split
+                .added
+                .iter()
+                .for_each(|region| self.cluster.reported.note_split(self.cluster.now, region.id));
         }
         for region in replacements.iter().flat_map(|replacement| &replacement.removed) {
             let size_bytes = self.cluster.reported.size(region.id).unwrap_or_default().size_bytes;

@@ -60,8 +60,7 @@ fn may_merge(view: &ClusterView<'_>, left: &RegionSummary<'_>, right: &RegionSum
 /// Returns the next step of a pair; `None` while a store that it needs is busy or full.
 fn goal_of(view: &mut ClusterView<'_>, left: RegionSummary<'_>, right: RegionSummary<'_>) -> Option<Change> {
     let size = mebibytes(left.size_bytes.unwrap_or(0) + right.size_bytes.unwrap_or(0));
-    let why =
-        |other: &Region| format!("no client uses it or region {}, and together they have {size}", other.id);
+    let why = |other: &Region| format!("it and region {} have little load, and together {size}", other.id);
     if left.region.has_stores_of(right.region) {
         return Some(Change::new(left.region, Goal::absorbing(right.region), why(right.region)));
     }

@@ -92,7 +92,7 @@ pub(crate) struct RegionSummary<'a> {
     pub region: &'a Region,
     /// The store that leads it, if it is known.
     pub leader: Option<StoreId>,
-    /// True if clients have not used it for long enough to be merged.
+    /// True if it has had little load for long enough to be merged.
     pub is_cold: bool,
     /// The peers that are down, and those that are far behind.
     pub troubled_peers: [&'a [PeerId]; 2],

@@ -87,10 +87,6 @@ impl Locals for Regions {
         std::mem::take(&mut self.0.lock().unwrap().has_unconfirmed_removal)
     }
 
-    fn take_used_regions(&self) -> Vec<RegionId> {
-        Vec::new()
-    }
-
     fn region_room(&self) -> usize {
         self.0.lock().unwrap().region_room
     }

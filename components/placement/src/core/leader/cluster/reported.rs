@@ -22,7 +22,9 @@ use crate::core::{
         operation::{Operation, Seen},
         stand_in,
     },
-    limits::{LEADER_HIDDEN_AFTER, SOFT_STATE_WAIT, STOP_REPEAT, STORE_LIVE_WITHIN, STUCK_LOGGED_AFTER},
+    limits::{
+        LEADER_HIDDEN_AFTER, SOFT_STATE_WAIT, STOP_REPEAT, STORE_LIVE_WITHIN, STUCK_LOGGED_AFTER, USE_TIME,
+    },
     scheduler::RegionSummary,
     state::links::LinkReports,
 };
@@ -44,8 +46,10 @@ pub(crate) struct ReportedState {
     pub(crate) suspected: Vec<StoreId>,
     pub(crate) link_reports: LinkReports,
     pub(crate) placement_group: Option<Region>,
-    /// The last time at which a store listed a region as used, or at which the region was split.
+    /// The last time at which a region had been in use for [`USE_TIME`], or was split.
     used_at: BTreeMap<RegionId, Instant>,
+    /// The beginning and the end of the last run of lists in which stores named a region as in use.
+    use_runs: BTreeMap<RegionId, (Instant, Instant)>,
     /// The time at which the settings began to ask stores for such lists.
     pub(crate) usage_since: Instant,
     /// By operation id.
@@ -170,13 +174,24 @@ impl ReportedState {
         self.leaders.remove(&region_id);
         self.unled_since.remove(&region_id);
         self.used_at.remove(&region_id);
+        self.use_runs.remove(&region_id);
     }
 
-    pub(crate) fn note_use(&mut self, now: Now, region_id: RegionId) {
+    /// Notes that a store has listed a region as in use. A job that visits it now and then does not put off its merge.
+    pub(crate) fn note_use(&mut self, Now { monotonic: now, .. }: Now, region_id: RegionId) {
+        let run = self.use_runs.get(&region_id).filter(|(_, end)| now.since(*end) < USE_TIME);
+        let began = run.map_or(now, |(began, _)| *began);
+        self.use_runs.insert(region_id, (began, now));
+        if now.since(began) >= USE_TIME {
+            self.used_at.insert(region_id, now);
+        }
+    }
+
+    pub(crate) fn note_split(&mut self, now: Now, region_id: RegionId) {
         self.used_at.insert(region_id, now.monotonic);
     }
 
-    /// Returns a region as the scheduler sees it. It is cold if this placement leader knows of neither clients nor a split for
+    /// Returns a region as the scheduler sees it. It is cold if this placement leader knows of neither lasting use nor a split for
     /// `merge_after`.
     pub(crate) fn summary_of<'a>(
         &'a self,

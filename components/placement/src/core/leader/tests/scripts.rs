@@ -13,7 +13,7 @@
 //! - `free 4 b` is for one disk. After `sizes 8 900` each region has 8 % of a disk and 900 keys; stores split at 1,000.
 //! - Reports: `report` for all stores, or `report a`. `report a nothing` names no region, `report a partly` announces more,
 //!   `report a resigns 2` ends a leadership, and `report a knows 2` brings the descriptor of a follower.
-//!   `orphan 2 b at 1.1` asks about a peer that knows no leader.
+//!   `orphan 2 b at 1.1` asks about a peer that knows no leader. `report a uses 2` lists a region as in use.
 //! - Time: no store reports during `wait 500ms`. All do in each second of `pass 30s`. In `work 30s` leaders also follow goals.
 //! - Leaders: `obey` follows the goals sent so far, `obey-all` the next ones too, and `lose-goals` none. `region 2: a b c` and
 //!   `split 2 into 8` change a region without a report. [`spread`](SPREAD) makes eight regions.
@@ -205,6 +205,7 @@ impl Cluster {
             ["nothing"] => empty,
             ["partly"] => StoreReport { has_more: true, ..self.report_of(store_id) },
             ["resigns", id] => StoreReport { leads_no_longer: vec![region_id(id)], ..empty },
+            ["uses", id] => StoreReport { used_regions: vec![region_id(id)], ..empty },
             ["knows", id] => StoreReport { siblings: vec![self.regions[&region_id(id)].clone()], ..empty },
             _ => panic!("unknown report {content:?}"),
         };

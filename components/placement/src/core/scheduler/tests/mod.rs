@@ -7,7 +7,7 @@
 //! - `region 7: 1 2* 3l = 40`: a region of 40 MiB with peers on three stores; without `=` its size is unknown. `*` leads, else
 //!   the first one does; `l` is a learner, `w` a wanted learner, `i` a voter that joins and `o` one that leaves.
 //! - `at 1=a 2=b/r1 3=b/r2/h1 | a`: the zones, racks and hosts of stores; zone `a` should lead.
-//! - `cold 7 8`: no client uses these regions. Regions with consecutive ids are neighbours.
+//! - `cold 7 8`: these regions have little load. Regions with consecutive ids are neighbours.
 //! - `changing 200`: the placement group's operation is 200 ms old.
 //! - `scatter 7 8 | 9`: a request scatters regions 7 and 8, whose group also holds region 9.
 //! - `voters 3`, `budget 64`, and `off`, which stops balancing. `by load splits` leaves those kinds on. `trim` follows a lowering
