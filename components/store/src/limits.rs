@@ -520,6 +520,9 @@ pub(crate) const COUNTS_ASKED_MAX: usize = 1_024;
 /// The time after which a caller retries if too many regions wait to be counted.
 pub(crate) const COUNT_RETRY_AFTER: Duration = Duration::from_millis(100);
 
+/// The written bytes from which an estimate that has doubled is refined. Placement tolerates four times as much between stores.
+pub(crate) const RECOUNT_WRITTEN_BYTES_MIN: u64 = 4 << 20;
+
 /// The shortest time between two counts of a region that only refine its size.
 pub(crate) const RECOUNT_INTERVAL: Duration = Duration::from_secs(60);
 

@@ -424,6 +424,16 @@ pub const LOAD_MARGIN_PERCENT: u64 = 10;
 /// The time for which a store is overloaded before anything moves. Stores measure at different moments.
 pub const OVERLOAD_TIME: Duration = Duration::from_secs(5);
 
+/// The time for which a load has lasted before a replica moves for it ...
+pub(crate) const LOAD_MOVE_TIME: Duration = Duration::from_secs(60);
+
+/// ... and the bytes of the region that add a second. A snapshot is usually many times as fast.
+pub(crate) const LOAD_MOVE_BYTES_PER_SECOND: u64 = 4 << 20;
+
+/// The time for which the stores' bytes differ before replicas move for that. An estimate counts overwrites as growth until its
+/// region is counted, which may take a minute.
+pub(crate) const BYTES_APART_TIME: Duration = Duration::from_secs(75);
+
 /// The time for which a region is busy before it is split.
 pub const BUSY_TIME: Duration = Duration::from_secs(10);
 

@@ -9,6 +9,7 @@ use engine::KvBatch;
 use types::{Command, RegionSize, SizeEffect, WallTime};
 
 use super::Expiring;
+use crate::limits::RECOUNT_WRITTEN_BYTES_MIN;
 
 /// One peer's estimate. It is stored with the apply state, in one batch with the data that it counts. It differs from
 /// peer to peer, so nothing that is replicated may depend on it.
@@ -51,9 +52,11 @@ impl SizeEstimate {
         self.measured + self.written
     }
 
-    /// Returns whether the estimate is a guess, or half of the keys may be gone.
+    /// Returns whether the estimate is a guess, or half of what it counts may be overwritten or gone.
     pub(crate) fn is_vague(&self) -> bool {
-        self.is_rough || (self.removed_count > 0 && self.removed_count >= self.estimate().key_count / 2)
+        self.is_rough
+            || self.written.size_bytes >= self.measured.size_bytes.max(RECOUNT_WRITTEN_BYTES_MIN)
+            || (self.removed_count > 0 && self.removed_count >= self.estimate().key_count / 2)
     }
 
     /// Returns the state of the batch, which [`SizeEstimate::note`] needs after the command.

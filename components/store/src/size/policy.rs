@@ -26,7 +26,7 @@ impl Counting {
     /// - It may be too large. Then it is counted once in each term of leadership, and again whenever half the limit has
     ///   been written (or half of what it held, if that is more). So counting reads at most three bytes (or pairs,
     ///   where those are too many) for each that was written, whatever is overwritten how often.
-    /// - Its size is a guess, or half of its keys may be gone. Then it is counted once a minute at the most.
+    /// - Its size is a guess, or half of it may be overwritten or gone. Then it is counted once a minute at the most.
     ///
     /// A region whose peers are being changed is not counted: a split would have to wait anyway.
     pub(crate) fn begin(

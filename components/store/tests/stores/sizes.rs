@@ -200,3 +200,13 @@ fn nothing_is_wanted_while_the_peers_change() {
     let report = cluster.take_oversized().pop().expect("it is wanted now");
     assert_eq!((report.epoch, report.keys), (cluster.region(FIRST).epoch, vec![key(50)]));
 }
+
+#[test]
+fn overwrites_do_not_pass_for_growth_for_long() {
+    let (mut cluster, value) = (Cluster::with_much_memory(), "v".repeat(1 << 20));
+    for _ in 0..12 {
+        assert_eq!(cluster.put(FIRST, "a", &value), Ok(Outcome::Done));
+    }
+    cluster.pass(Duration::from_secs(70));
+    assert_eq!(size(&cluster, FIRST, RegionId::FIRST), size_of(&[value.as_str()]));
+}

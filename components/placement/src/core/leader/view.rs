@@ -34,6 +34,7 @@ impl Serving {
                 .unwrap_or_default(),
             merged_size_max: cluster.merged_size_max(),
             balancing: cluster.settings.balancing(),
+            are_bytes_unconfirmed: cluster.reported.loads.are_bytes_unconfirmed(cluster.now.monotonic),
             budget: operations_running_max(cluster.registry.members().count())
                 .saturating_sub(cluster.operations.running().len()),
             transfers_running: cluster.operations.running().filter(is_transfer).count(),

@@ -2,17 +2,22 @@
 //!
 //! - A store's *excess* is its load beyond a level a little above the mean. Every move here lowers the sum of the squared
 //!   excesses, and only a lack of space raises it. So under steady load the moves end.
+//! - A leadership may follow a burst. A replica moves only if the store's overload and the region's load have both lasted much
+//!   longer than the move takes.
 //! - A region is split only if no whole region's move helps, and that of a part would. Parts have a least load, so the splits
 //!   end too.
 
-use std::cmp::Reverse;
+use std::{cmp::Reverse, time::Duration};
 
 use types::{Balance, Goal, PeerIdentity, RegionId, StoreId};
 
 use super::{Change, ClusterView, Plan, RegionSummary, StoreSummary, locality::exchanged, repair::voters_of};
 use crate::core::{
     api::protocol::Spread,
-    limits::{HOT_KEY_BYTES_SHOWN, LOAD_LEVEL_PERCENT, LOAD_MARGIN_PERCENT, MEAN_LOAD_MIN, OVERLOAD_PERCENT},
+    limits::{
+        HOT_KEY_BYTES_SHOWN, LOAD_LEVEL_PERCENT, LOAD_MARGIN_PERCENT, LOAD_MOVE_BYTES_PER_SECOND,
+        LOAD_MOVE_TIME, MEAN_LOAD_MIN, OVERLOAD_PERCENT, OVERLOAD_TIME,
+    },
 };
 
 /// The requests to a region in a second. Its leader has them all, and a follower half of the work of each write.
@@ -24,6 +29,8 @@ pub(crate) struct Busy {
     pub spread: Spread,
     /// True if its split has been ordered.
     pub is_splitting: bool,
+    /// The time for which the region has been busy on its present stores.
+    pub lasted: Duration,
 }
 
 /// A way to take load from a store.
@@ -66,8 +73,12 @@ pub(super) fn measure(view: &mut ClusterView<'_>, plan: &mut Plan) {
 }
 
 pub(super) fn spread(view: &mut ClusterView<'_>, plan: &mut Plan) {
-    let mut sources: Vec<_> =
-        plan.overloaded.iter().copied().filter(|id| view.store(*id).is_overloaded).collect();
+    let mut sources: Vec<_> = plan
+        .overloaded
+        .iter()
+        .copied()
+        .filter(|id| view.store(*id).overloaded_for >= OVERLOAD_TIME)
+        .collect();
     if sources.is_empty() {
         return;
     }
@@ -147,6 +158,10 @@ fn find_shifts<'a>(view: &ClusterView<'_>, regions: &[RegionSummary<'a>], from: 
             load: busy.of_leadership(),
             is_move: false,
         }));
+        let copy_time = Duration::from_secs(summary.size_bytes.unwrap_or(0) / LOAD_MOVE_BYTES_PER_SECOND);
+        if busy.lasted.min(view.store(from).overloaded_for) < LOAD_MOVE_TIME + copy_time {
+            continue;
+        }
         let may_take = |(to, store): &&(&StoreId, &StoreSummary)| {
             summary.may_leave(from)
                 && store.is_target_for(&summary)

@@ -76,6 +76,8 @@ pub(crate) struct ClusterView<'a> {
     /// The size of the largest region that a merge may make.
     pub merged_size_max: RegionSize,
     pub balancing: Balancing,
+    /// True unless the stores' bytes have differed for so long that counts have corrected the estimates.
+    pub are_bytes_unconfirmed: bool,
     /// The load against which stores are measured. [`plan`] sets it.
     pub mean_load: u64,
     /// The number of operations that may begin.
@@ -128,8 +130,8 @@ pub(crate) struct StoreSummary {
     pub disk: Disk,
     /// The requests a second after all running operations. [`Busy`] says how they count.
     pub load: u64,
-    /// True if the looks of the last seconds have found it overloaded.
-    pub is_overloaded: bool,
+    /// The time for which every look has found it overloaded.
+    pub overloaded_for: Duration,
 }
 
 /// The eligibility of a store for replicas. Fitness to lead is independent of it.
@@ -174,6 +176,8 @@ pub(crate) struct Plan {
     pub has_seen_all: bool,
     /// The stores with too much load.
     pub overloaded: BTreeSet<StoreId>,
+    /// True if the bytes of the stores differ by too much.
+    pub are_bytes_apart: bool,
     /// Regions to split at a key, each with the reason.
     pub splits: Vec<(RegionId, Bytes, String)>,
     /// The load of overloaded stores that no split can divide, in words.
@@ -185,6 +189,7 @@ pub(crate) fn plan(mut view: ClusterView<'_>, scatters: Vec<Scatter>) -> Plan {
     let mut plan = Plan::default();
     space::weigh(&mut view);
     load::measure(&mut view, &mut plan);
+    plan.are_bytes_apart = !movable::are_bytes_balanced(&view);
     repair::repair(&mut view, &mut plan);
     if view.is_group_first() {
         return plan;
@@ -212,8 +217,9 @@ pub(crate) fn plan(mut view: ClusterView<'_>, scatters: Vec<Scatter>) -> Plan {
 
 fn balance_peers(view: &mut ClusterView<'_>, goals: &mut Goals) {
     let by_copies = view.balancing.has(Balance::Copies) && !movable::are_counts_balanced(view);
-    let by_space =
-        view.balancing.has(Balance::Space) && !(space::has_room(view) && movable::are_bytes_balanced(view));
+    let by_bytes = view.balancing.has(Balance::Space) && !view.are_bytes_unconfirmed;
+    let by_space = (view.balancing.has(Balance::Space) && !space::has_room(view))
+        || (by_bytes && !movable::are_bytes_balanced(view));
     // While the placement group changes, the stores' counts include its peers, old and new.
     if view.placement_group_changing.is_some() || view.budget == 0 || !(by_copies || by_space) {
         return;
@@ -223,7 +229,7 @@ fn balance_peers(view: &mut ClusterView<'_>, goals: &mut Goals) {
     if by_copies {
         balance::balance(view, &mut movable, goals);
     }
-    if view.balancing.has(Balance::Space) {
+    if by_bytes {
         exchange::exchange(view, &mut movable, goals);
     }
     movable.give_back(view);

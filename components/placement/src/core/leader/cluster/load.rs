@@ -1,10 +1,10 @@
 //! The load of regions and stores, between the scheduler's looks.
 //!
 //! Request rates vary from one measurement to the next, and a move costs more than a short peak. So each rate is averaged
-//! with the previous one, and expires if no store repeats it. A store counts as overloaded only after every look for
-//! `OVERLOAD_TIME` has found it so.
+//! with the previous one, and expires if no store repeats it. The scheduler keeps no state, so this module also tells
+//! it how long each load, each overload and a difference in bytes have lasted.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 
 use types::{Instant, RegionId, StoreId};
 
@@ -12,7 +12,7 @@ use super::Cluster;
 use crate::core::{
     api::protocol::{BusyRegion, Order, Spread, Traffic},
     leader::outbox::Outbox,
-    limits::{BUSY_RATE_MIN, BUSY_TIME, MEAN_LOAD_MIN, OVERLOAD_TIME, RATE_MAX, TRAFFIC_LIFE},
+    limits::{BUSY_RATE_MIN, BUSY_TIME, BYTES_APART_TIME, MEAN_LOAD_MIN, RATE_MAX, TRAFFIC_LIFE},
     scheduler::{Busy, Plan},
     state::directory::Replacement,
 };
@@ -23,6 +23,7 @@ pub(crate) struct Loads {
     /// The requests to each store beside those of `regions`.
     other_rates: BTreeMap<StoreId, u64>,
     overloaded_since: BTreeMap<StoreId, Instant>,
+    bytes_apart_since: Option<Instant>,
     pub(crate) hot_spots: BTreeMap<StoreId, String>,
 }
 
@@ -30,6 +31,8 @@ pub(crate) struct Loads {
 struct RegionLoad {
     busy: Busy,
     since: Instant,
+    /// The last change of the peers, or `since` if that is later.
+    placed_at: Instant,
     measured_at: Instant,
 }
 
@@ -45,7 +48,7 @@ impl Loads {
                 read_rate: read_rate.min(RATE_MAX),
                 write_rate: write_rate.min(RATE_MAX),
                 spread,
-                is_splitting: false,
+                ..Busy::default()
             };
             if busy.read_rate + busy.write_rate < BUSY_RATE_MIN {
                 continue;
@@ -56,22 +59,28 @@ impl Loads {
                 busy.read_rate = busy.read_rate.midpoint(earlier.read_rate);
                 busy.write_rate = busy.write_rate.midpoint(earlier.write_rate);
             }
-            let since = known.map_or(now, |known| known.since);
-            self.regions.insert(region_id, RegionLoad { busy, since, measured_at: now });
+            let (since, placed_at) = known.map_or((now, now), |known| (known.since, known.placed_at));
+            self.regions.insert(region_id, RegionLoad { busy, since, placed_at, measured_at: now });
         }
         sum > MEAN_LOAD_MIN
     }
 
-    /// Gives the parts of a split equal shares of its load, until they are measured.
+    /// Gives the parts of a split equal shares of its load, until they are measured. A region that has moved waits again
+    /// before it moves for its load.
     pub(crate) fn inherit(&mut self, now: Instant, Replacement { removed, added }: &Replacement) {
+        if let ([old], [new]) = (removed.as_slice(), added.as_slice())
+            && old.peers != new.peers
+        {
+            self.regions.entry(new.id).and_modify(|load| load.placed_at = now);
+        }
         let ([parent], count @ 2..) = (removed.as_slice(), added.len() as u64) else { return };
-        let Some(RegionLoad { busy, since, .. }) = self.regions.remove(&parent.id) else { return };
+        let Some(RegionLoad { busy, since, placed_at, .. }) = self.regions.remove(&parent.id) else { return };
         let busy = Busy {
             read_rate: busy.read_rate / count,
             write_rate: busy.write_rate / count,
             ..Busy::default()
         };
-        let part = RegionLoad { busy, since, measured_at: now };
+        let part = RegionLoad { busy, since, placed_at, measured_at: now };
         self.regions.extend(added.iter().map(|region| (region.id, part.clone())));
     }
 
@@ -84,15 +93,22 @@ impl Loads {
             true => load.busy.clone(),
             false => Busy { spread: Spread::Unknown, ..load.busy },
         };
-        self.regions.iter().map(|(id, load)| (*id, busy(load))).collect()
+        self.regions
+            .iter()
+            .map(|(id, load)| (*id, Busy { lasted: now.since(load.placed_at), ..busy(load) }))
+            .collect()
     }
 
     pub(crate) fn other_rate(&self, id: StoreId) -> u64 {
         self.other_rates.get(&id).copied().unwrap_or(0)
     }
 
-    pub(crate) fn is_overloaded(&self, now: Instant, id: StoreId) -> bool {
-        self.overloaded_since.get(&id).is_some_and(|since| now.since(*since) >= OVERLOAD_TIME)
+    pub(crate) fn overloaded_for(&self, now: Instant, id: StoreId) -> Duration {
+        self.overloaded_since.get(&id).map_or(Duration::ZERO, |since| now.since(*since))
+    }
+
+    pub(crate) fn are_bytes_unconfirmed(&self, now: Instant) -> bool {
+        self.bytes_apart_since.is_none_or(|since| now.since(since) < BYTES_APART_TIME)
     }
 }
 
@@ -102,6 +118,7 @@ impl Cluster {
         let (loads, now) = (&mut self.reported.loads, self.now.monotonic);
         let since = |id: &StoreId| (*id, loads.overloaded_since.get(id).copied().unwrap_or(now));
         loads.overloaded_since = plan.overloaded.iter().map(since).collect();
+        loads.bytes_apart_since = plan.are_bytes_apart.then_some(loads.bytes_apart_since.unwrap_or(now));
         loads.hot_spots = std::mem::take(&mut plan.hot_spots);
         metrics::gauge!(telemetry::names::PLACEMENT_HOT_SPOTS).set(loads.hot_spots.len() as f64);
         for (region_id, key, why) in std::mem::take(&mut plan.splits) {

@@ -107,7 +107,7 @@ impl Cluster {
             is_displaced: is_displaced(record),
             disk: Disk::new(load.capacity_bytes.saturating_sub(load.reserve_bytes), load.room_bytes()),
             load: self.reported.loads.other_rate(record.id),
-            is_overloaded: self.reported.loads.is_overloaded(self.now.monotonic, record.id),
+            overloaded_for: self.reported.loads.overloaded_for(self.now.monotonic, record.id),
             ..StoreSummary::default()
         }
     }

@@ -22,6 +22,9 @@ use crate::core::{
     state::rows::Row,
 };
 
+/// Longer than the scheduler waits before it moves a replica for load or for bytes.
+const QUIET_SECONDS: u64 = 90;
+
 const ZONE_COUNT: u64 = 5;
 
 /// The width of a region's range at first. Keys are numbers.
@@ -135,7 +138,7 @@ impl Fleet {
             Some(fleet.group.term),
         );
         fleet.settle();
-        fleet.come_to_rest("start", 20);
+        fleet.come_to_rest("start", QUIET_SECONDS);
         fleet
     }
 
@@ -334,7 +337,7 @@ fn a_large_cluster_grows_loses_a_zone_and_follows_a_hot_spot() {
         fleet.add_store(id.0);
     }
     let needed_bytes = fleet.bytes_by_store().iter().sum::<u64>() * new_count / (store_count + new_count);
-    let percent = fleet.come_to_rest("a tenth more stores", 20) * 100 / needed_bytes;
+    let percent = fleet.come_to_rest("a tenth more stores", QUIET_SECONDS) * 100 / needed_bytes;
     println!("  {percent} % of the necessary bytes");
     assert!(
         percent <= 120 && peak_percent(&fleet.bytes_by_store()) <= 110,
@@ -356,7 +359,7 @@ fn a_large_cluster_grows_loses_a_zone_and_follows_a_hot_spot() {
         let start = region_count / 4 * place * WIDTH;
         fleet.hot = (start..start + WIDTH, store_count);
         let (before, count) = (peak_percent(&fleet.load_by_store()), fleet.regions.len());
-        fleet.come_to_rest("a hot region", 60);
+        fleet.come_to_rest("a hot region", QUIET_SECONDS);
         let after = peak_percent(&fleet.load_by_store());
         println!(
             "  from {before} % of the mean load to {after} %, with {} splits",

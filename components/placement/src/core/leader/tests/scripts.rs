@@ -14,6 +14,7 @@
 //! - Reports: `report` for all stores, or `report a`. `report a nothing` names no region, `report a partly` announces more,
 //!   `report a resigns 2` ends a leadership, and `report a knows 2` brings the descriptor of a follower.
 //!   `orphan 2 b at 1.1` asks about a peer that knows no leader. `report a uses 2` lists a region as in use.
+//!   In `report a writes 2 3` these regions have 2,000 writes a second each.
 //! - Time: no store reports during `wait 500ms`. All do in each second of `pass 30s`. In `work 30s` leaders also follow goals.
 //! - Leaders: `obey` follows the goals sent so far, `obey-all` the next ones too, and `lose-goals` none. `region 2: a b c` and
 //!   `split 2 into 8` change a region without a report. [`spread`](SPREAD) makes eight regions.
@@ -34,7 +35,7 @@ use super::{cluster::Cluster, show::list, *};
 use crate::core::{
     api::{
         ChangeRequest, RegionChange, ScatterRequest,
-        protocol::{OrphanPeer, ReportAnswer},
+        protocol::{BusyRegion, OrphanPeer, ReportAnswer, Spread, Traffic},
         request::{CancelOperation, ChangeSettings, PinRegions, SetStoreState},
     },
     scheduler::voters_of,
@@ -206,6 +207,16 @@ impl Cluster {
             ["partly"] => StoreReport { has_more: true, ..self.report_of(store_id) },
             ["resigns", id] => StoreReport { leads_no_longer: vec![region_id(id)], ..empty },
             ["uses", id] => StoreReport { used_regions: vec![region_id(id)], ..empty },
+            ["writes", ids @ ..] => {
+                let busy = |region_id| BusyRegion {
+                    region_id,
+                    read_rate: 0,
+                    write_rate: 2_000,
+                    spread: Spread::Unknown,
+                };
+                let regions = ids.iter().copied().map(region_id).map(busy).collect();
+                StoreReport { traffic: Some(Traffic { regions, other_rate: 0 }), ..empty }
+            }
             ["knows", id] => StoreReport { siblings: vec![self.regions[&region_id(id)].clone()], ..empty },
             _ => panic!("unknown report {content:?}"),
         };

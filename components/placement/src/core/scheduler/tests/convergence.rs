@@ -47,7 +47,7 @@ impl Cluster {
             let load = |it: &Region| {
                 Some(self.busy.get(&it.id)?.of_peer(&it.find_peer_on(*id)?, Some(self.leaders[&it.id])))
             };
-            (store.load, store.is_overloaded) = (peers.clone().filter_map(load).sum(), true);
+            (store.load, store.overloaded_for) = (peers.clone().filter_map(load).sum(), Duration::MAX);
             store.size_bytes = peers.filter_map(|region| self.sizes.get(&region.id)).sum();
             store.leader_count = self.leaders.values().filter(|leader| *leader == id).count();
         }
@@ -375,7 +375,9 @@ fn under_steady_load_the_stores_are_relieved_and_the_cluster_comes_to_rest() {
         let hot = cluster.regions.iter().filter(|region| region.find_peer_on(StoreId(1)).is_some());
         for region in hot.take(if is_small { 40 } else { 6 }) {
             let [read_rate, write_rate] = [(); 2].map(|()| draw.below(if is_small { 500 } else { 20_000 }));
-            cluster.busy.insert(region.id, Busy { read_rate, write_rate, ..Busy::default() });
+            cluster
+                .busy
+                .insert(region.id, Busy { read_rate, write_rate, lasted: Duration::MAX, ..Busy::default() });
         }
         cluster.settle();
         let loads: Vec<_> = cluster.stores.values().map(|store| store.load).collect();

@@ -14,7 +14,9 @@
 //!   of the voters.
 //! - `disks 1=100/40`: store 1 has a disk of 100 GiB, of which 40 are free.
 //! - `busy 7 900 200 middle`: reads and writes a second of a region; `middle`, `one` or `ascending` tells its keys. Every store
-//!   that is overloaded has been so for long, unless the view has the word `sudden`.
+//!   that is overloaded has been so for long, unless the view has the word `sudden`. After `lasted 70` the regions above have been
+//!   busy for only 70 s.
+//! - `unconfirmed`: the stores' bytes have only just begun to differ.
 //! - `damaged 702 803q`: the peers of region 7 on store 2 and of region 8 on store 3 are damaged, and the second is in quarantine.
 //! - `why` shows the reasons.
 
@@ -74,7 +76,7 @@ fn run(block: &script::Block<'_>) -> String {
                 store.size_bytes += sizes.get(&region.id).unwrap_or(&0);
                 store.load +=
                     view.busy.get(&region.id).map_or(0, |busy| busy.of_peer(peer, Some(leaders[&region.id])));
-                store.is_overloaded = !has("sudden");
+                store.overloaded_for = if has("sudden") { Duration::ZERO } else { Duration::MAX };
             }
         }
     }
@@ -102,6 +104,8 @@ fn set(word: &str, rest: &str, view: &mut ClusterView<'_>) {
         "changing" => view.placement_group_changing = Some(Duration::from_millis(number(rest))),
         "voters" => view.voter_count = rest.parse().unwrap(),
         "budget" => view.budget = rest.parse().unwrap(),
+        "lasted" => view.busy.values_mut().for_each(|busy| busy.lasted = Duration::from_secs(number(rest))),
+        "unconfirmed" => view.are_bytes_unconfirmed = true,
         "trim" => view.is_trimming = true,
         "damaged" => {
             view.damaged.extend(words.iter().map(|word| (PeerId(number(word)), word.ends_with('q'))))
@@ -118,6 +122,7 @@ fn set(word: &str, rest: &str, view: &mut ClusterView<'_>) {
                 write_rate: number(words[2]),
                 spread,
                 is_splitting: false,
+                lasted: Duration::MAX,
             };
             view.busy.insert(RegionId(number(words[0])), busy);
         }
