@@ -58,8 +58,11 @@ pub const INLINE_VALUE_BYTES_MAX: usize = 1 << 10;
 /// The bytes of the locks that confirm secondaries. A batch of Sheaf's client fits, with the longest primary.
 pub const SECONDARIES_BYTES_MAX: usize = 16 << 20;
 
-/// The number of deleted keys from which a scan asks for them to be archived. Fewer cost less than a request does.
+/// The number of deleted or expired keys from which a scan asks for them to be cleared away. Fewer cost less than a request does.
 pub const PASSED_DELETIONS_MIN: usize = 64;
+
+/// The bytes of an expired value that count as one more such key: a block of the engine.
+pub(crate) const PASSED_VALUE_BYTES: usize = 4 << 10;
 
 /// The bytes of locks or values in the outcome of one command of a transaction.
 pub const OUTCOME_BYTES_MAX: usize = 8 << 20;

@@ -581,7 +581,7 @@ pub(crate) const PLACE_KEPT_FOR: Duration = Duration::from_millis(500);
 pub(crate) const CONFLICTS_KEPT_MAX: usize = 4_096;
 
 /// The time from a scan that has passed deletions until they are archived. Transactions that began before them then pay for the
-/// whole archive in each scan, and few last so long.
+/// whole archive in each scan, and few last so long. Reports of expired values are gathered for the same time.
 pub(crate) const ARCHIVE_AFTER: Duration = Duration::from_secs(3);
 
 /// The time over which a store averages the fsyncs of its log.

@@ -312,7 +312,7 @@ fn make_actors(
     actors.push(Box::new(Actor::new("sizer", Arc::clone(&router.sizer), sizer)));
     let remover = Remover::new(shared);
     actors.push(Box::new(Actor::new("remover", Arc::clone(&router.remover), remover)));
-    let collector = Collector::new(shared);
+    let collector = Collector::new(shared, Arc::clone(transport));
     actors.push(Box::new(Actor::new("collector", Arc::clone(&router.collector), collector)));
     let scrubber = Scrubber::new(shared);
     actors.push(Box::new(Actor::new("scrubber", Arc::clone(&router.scrubber), scrubber)));

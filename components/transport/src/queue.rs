@@ -197,6 +197,7 @@ mod tests {
             | StoreMessage::Membership(_)
             | StoreMessage::Sleep(_)
             | StoreMessage::Probe(_)
+            | StoreMessage::DeadRows(_)
             | StoreMessage::Support(_)) => {
                 panic!("unexpected {other:?}")
             }

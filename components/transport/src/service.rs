@@ -296,6 +296,7 @@ fn is_of(message: &StoreMessage, run: Run) -> bool {
         | StoreMessage::Raft(_)
         | StoreMessage::Snapshot(_)
         | StoreMessage::Membership(_)
+        | StoreMessage::DeadRows(_)
         | StoreMessage::Placement(_) => true,
     }
 }

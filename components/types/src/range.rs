@@ -87,6 +87,16 @@ impl KeyRange {
         KeyRange { start_key: start_key.clone(), end_key: end_key.clone() }
     }
 
+    /// Takes in the keys of another range, and those between the two.
+    pub fn widen(&mut self, other: KeyRange) {
+        if other.end() > self.end() {
+            self.end_key = other.end_key;
+        }
+        if other.start_key < self.start_key {
+            self.start_key = other.start_key;
+        }
+    }
+
     /// Returns the keys that lie in this range and in any range of these prefixes, as ascending and disjoint ranges.
     #[must_use]
     pub fn parts_within(&self, prefixes: &[KeyRange]) -> Vec<KeyRange> {

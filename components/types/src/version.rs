@@ -73,6 +73,8 @@ pub enum Feature {
     EntryRefusals,
     /// The unreachable stores in a store's report, and the missing witnesses in its vitals.
     LinkReports,
+    /// The message in which a follower names the expired or deleted keys that slow its scans.
+    DeadRowReports,
     /// The stores that a region with pinned replicas had before it got more.
     PinnedStores,
     /// The settings in the surveys of a recovery, and the order that gives every survivor the newest ones.
@@ -117,6 +119,7 @@ impl Feature {
             | Feature::BackupKeyspaces
             | Feature::RestoreSafePoints
             | Feature::LinkReports
+            | Feature::DeadRowReports
             | Feature::PinnedStores
             | Feature::RecoveredSettings
             | Feature::SnapshotSources

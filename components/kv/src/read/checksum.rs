@@ -6,7 +6,7 @@ use crc::{CRC_64_XZ, Crc, Table};
 use engine::KvSnapshot;
 use types::{Answer, KeyRange};
 
-use super::{Budget, ReadScope, live};
+use super::{Budget, ReadScope, live, passed::Passed};
 use crate::{Result, value::Stored};
 
 /// The algorithm, with tables for 16 bytes at a time.
@@ -19,11 +19,18 @@ pub(super) struct Checksum {
     checksum: u64,
     total_pairs: u64,
     total_bytes: u64,
+    pub(super) expired: Passed,
 }
 
 impl Checksum {
     pub(super) fn new(ranges: Vec<KeyRange>) -> Checksum {
-        Checksum { ranges: ranges.into(), checksum: 0, total_pairs: 0, total_bytes: 0 }
+        Checksum {
+            ranges: ranges.into(),
+            checksum: 0,
+            total_pairs: 0,
+            total_bytes: 0,
+            expired: Passed::default(),
+        }
     }
 
     pub(super) fn advance(
@@ -32,7 +39,7 @@ impl Checksum {
         snapshot: &dyn KvSnapshot,
         budget: &mut Budget,
     ) -> Result<Option<Answer>> {
-        let Checksum { ranges, checksum, total_pairs, total_bytes } = self;
+        let Checksum { ranges, checksum, total_pairs, total_bytes, expired } = self;
         while let Some(range) = ranges.front_mut() {
             if budget.is_spent() {
                 return Ok(None);
@@ -43,6 +50,7 @@ impl Checksum {
                 scope,
                 snapshot,
                 budget,
+                expired,
                 &mut |key, Stored { user_value: value, .. }| {
                     *checksum ^= crc64(&[key, value]);
                     *total_pairs += 1;

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use engine::KvSnapshot;
 use types::KeyRange;
 
-use super::{Budget, ReadScope};
+use super::{Budget, ReadScope, passed::Passed};
 use crate::{Error, Result, keys, value};
 
 /// A function that gets each user key with its value, and may end the visit.
@@ -20,6 +20,7 @@ pub(super) fn visit(
     scope: &ReadScope<'_>,
     snapshot: &dyn KvSnapshot,
     budget: &mut Budget,
+    expired: &mut Passed,
     visitor: &mut Visitor<'_>,
 ) -> Result<Option<KeyRange>> {
     budget.spend_seek();
@@ -33,7 +34,9 @@ pub(super) fn visit(
         let user_key = keys::parse_user(key).expect("the engine visits keys of the range that it was given");
         let stored = value::decode(bytes)
             .map_err(|malformed| Error::corruption(scope.region_id, user_key, malformed))?;
-        if scope.time.is_live(&stored) && visitor(user_key, stored)?.is_break() {
+        if !scope.time.is_live(&stored) {
+            expired.add(user_key, bytes);
+        } else if visitor(user_key, stored)?.is_break() {
             return Ok(ControlFlow::Break(()));
         }
         if budget.is_spent() {

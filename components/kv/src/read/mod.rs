@@ -9,7 +9,7 @@
 //!
 //! # Caveats
 //!
-//! A scan passes over expired values without counting them. Until their leader has removed these, the work of a scan is
+//! A scan passes over expired values and [names them](Reading::passed_expired). Until their leader has removed these, its work is
 //! bounded by the size of the region, and not by the limit of the scan.
 
 pub(crate) mod answer_size;
@@ -17,6 +17,7 @@ mod budget;
 mod checksum;
 pub(crate) mod live;
 mod page;
+pub(crate) mod passed;
 mod placement_rows;
 mod point;
 mod scan;
@@ -97,6 +98,16 @@ impl Reading {
     #[must_use]
     pub fn passed_deletions(&self) -> Option<KeyRange> {
         if let Work::Txn(work) = &self.0 { work.passed_deletions() } else { None }
+    }
+
+    /// Returns the range of the expired values that a scan or a checksum has passed, if they were many.
+    #[must_use]
+    pub fn passed_expired(&self) -> Option<KeyRange> {
+        match &self.0 {
+            Work::Scans(work) => work.expired.if_many(),
+            Work::Checksum(work) => work.expired.if_many(),
+            Work::Short(_) | Work::BatchGet(_) | Work::Txn(_) => None,
+        }
     }
 
     /// Works until the answer is complete or the budget is spent. `None` means that there is more work, for which the

@@ -5,7 +5,7 @@ use std::{collections::VecDeque, ops::ControlFlow};
 use engine::KvSnapshot;
 use types::{Answer, Scan};
 
-use super::{Budget, ReadScope, answer_size::PairBuffer, check_count, live};
+use super::{Budget, ReadScope, answer_size::PairBuffer, check_count, live, passed::Passed};
 use crate::{Result, limits::QUERY_PAIRS_MAX};
 
 /// The pairs of several scans, one scan after the other.
@@ -13,6 +13,7 @@ pub(super) struct Scans {
     /// The scans that are still to be done.
     scans: VecDeque<Scan>,
     buffer: PairBuffer,
+    pub(super) expired: Passed,
 }
 
 impl Scans {
@@ -20,7 +21,7 @@ impl Scans {
         for scan in &scans {
             check_count("pairs", limit_of(scan), QUERY_PAIRS_MAX)?;
         }
-        Ok(Scans { scans: scans.into(), buffer: PairBuffer::new() })
+        Ok(Scans { scans: scans.into(), buffer: PairBuffer::new(), expired: Passed::default() })
     }
 
     pub(super) fn gathered_bytes(&self) -> usize {
@@ -37,7 +38,7 @@ impl Scans {
             if budget.is_spent() {
                 return Ok(None);
             }
-            if advance_one(scan, scope, snapshot, budget, &mut self.buffer)? {
+            if advance_one(scan, scope, snapshot, budget, &mut self.buffer, &mut self.expired)? {
                 self.scans.pop_front();
             }
         }
@@ -53,6 +54,7 @@ fn advance_one(
     snapshot: &dyn KvSnapshot,
     budget: &mut Budget,
     buffer: &mut PairBuffer,
+    expired: &mut Passed,
 ) -> Result<bool> {
     if scan.limit == 0 {
         return Ok(true);
@@ -60,11 +62,12 @@ fn advance_one(
     // A scan must never return more pairs than its limit: stock clients subtract the count from the limit as unsigned
     // numbers.
     let full_at = buffer.len() + limit_of(scan);
-    let rest = live::visit(&scan.range, scan.is_reverse, scope, snapshot, budget, &mut |key, stored| {
-        let value = if scan.is_key_only { &[] } else { stored.user_value };
-        buffer.push(key, value)?;
-        Ok(if buffer.len() == full_at { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
-    })?;
+    let rest =
+        live::visit(&scan.range, scan.is_reverse, scope, snapshot, budget, expired, &mut |key, stored| {
+            let value = if scan.is_key_only { &[] } else { stored.user_value };
+            buffer.push(key, value)?;
+            Ok(if buffer.len() == full_at { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
+        })?;
     let Some(rest) = rest else { return Ok(true) };
     scan.range = rest;
     scan.limit = u32::try_from(full_at - buffer.len()).expect("less is left than was asked for");

@@ -14,7 +14,7 @@ use super::{codec::Version, rows::Rows};
 use crate::{
     Result,
     keys::{TxnRow, archive_point_key},
-    limits::{COLLECT_BYTES_MAX, COLLECT_RECORDS_MAX, PASSED_DELETIONS_MIN},
+    limits::{COLLECT_BYTES_MAX, COLLECT_RECORDS_MAX},
     read::{Budget, live::behind},
 };
 
@@ -26,14 +26,6 @@ pub struct Deletions {
     up_to: Timestamp,
 }
 
-/// The deletions that one scan has passed.
-#[derive(Default)]
-pub(super) struct Passed {
-    count: usize,
-    first_key: Vec<u8>,
-    last_key: Vec<u8>,
-}
-
 impl Deletions {
     #[must_use]
     pub fn new(range: KeyRange, up_to: Timestamp) -> Deletions {
@@ -41,14 +33,10 @@ impl Deletions {
     }
 
     /// Takes in the keys of other deletions. The timestamp stays, so that it can grow old.
+    #[deprecated = "use `KeyRange::widen`"]
     pub fn widen(&mut self, other: Deletions) {
         if let Some((own, other)) = self.rest.as_mut().zip(other.rest) {
-            if other.end() > own.end() {
-                own.end_key = other.end_key;
-            }
-            if other.start_key < own.start_key {
-                own.start_key = other.start_key;
-            }
+            own.widen(other);
         }
     }
 
@@ -75,19 +63,6 @@ impl Deletions {
             ControlFlow::Continue(())
         })?;
         Ok((!keys.is_empty()).then_some(Archive { keys, up_to: self.up_to }))
-    }
-}
-
-impl Passed {
-    pub(super) fn add(&mut self, key: &[u8]) {
-        key.clone_into(if self.count == 0 { &mut self.first_key } else { &mut self.last_key });
-        self.count += 1;
-    }
-
-    pub(super) fn if_many(&self) -> Option<KeyRange> {
-        let (first, last) = (&self.first_key[..], &self.last_key[..]);
-        let range = || KeyRange::new(first.min(last).to_vec(), [first.max(last), &[0]].concat());
-        (self.count >= PASSED_DELETIONS_MIN).then(range)
     }
 }
 

@@ -12,15 +12,12 @@ use types::{
     txn::{KeyState, Lock, LockKind, LockScan, ReadAt, Timestamp, TxnAnswer, TxnQuery, TxnScan},
 };
 
-use super::{
-    archive::Passed,
-    codec::{self, LockRow, Value, Version},
-};
+use super::codec::{self, LockRow, Value, Version};
 use crate::{
     Error, Result,
     keys::{self, TxnRow},
     limits::{LOCK_SLICE_BYTES, QUERY_PAIRS_MAX, QUERY_RANGES_MAX},
-    read::{Budget, ReadScope, answer_size::Allowance, check_count, live::behind},
+    read::{Budget, ReadScope, answer_size::Allowance, check_count, live::behind, passed::Passed},
     value::Malformed,
 };
 
@@ -237,7 +234,7 @@ impl Reader<'_> {
         let (versions, mut rest) =
             self.slice(TxnRow::Newest, range, is_reverse, count_max, |reader, key, row| {
                 if Version::deleted_at(row).is_some_and(|ts| ts <= at.ts) {
-                    passed.add(key);
+                    passed.add(key, row);
                     return Ok(None);
                 }
                 reader.value_at(at, is_key_only, key, Bytes::copy_from_slice(row))

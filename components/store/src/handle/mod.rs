@@ -32,7 +32,8 @@ use crate::{
     ledger::{Account, Ledger},
     load::LoadMeter,
     mail::{
-        DestroyStage, LivenessMail, OperationMail, RaftMail, SizeMail, SnapshotMail, Unreachable, UpkeepMail,
+        CollectorMail, DestroyStage, LivenessMail, OperationMail, RaftMail, SizeMail, SnapshotMail,
+        Unreachable, UpkeepMail,
     },
     message::{RaftEnvelope, SnapshotChunk, SnapshotMessage, StoreMessage},
     request::{
@@ -215,6 +216,7 @@ impl Store {
                         OperationMail::Destroy(DestroyStage::Heard(from, message)),
                     );
                 }
+                StoreMessage::DeadRows(rows) => router.collector.send(CollectorMail::Passed(rows)),
                 StoreMessage::Probe(probe) => router.liveness.send(LivenessMail::Probe { from, probe }),
                 StoreMessage::Support(message) => router.send_support(from, message),
                 StoreMessage::Sleep(message) => router.send_sleep(from, message),

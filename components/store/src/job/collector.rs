@@ -1,7 +1,8 @@
 //! The removal of old versions. When the safe point has moved, the collector searches each region that this store leads, and
 //! proposes the removal of what it finds. A region with nothing to remove stays asleep.
 //!
-//! In the same way it archives the deletions that scans have passed.
+//! It also gathers the reports of dead rows that scans have passed, so that many scans cause one search. It archives deletions
+//! itself, and passes expired values on to the remover. On a follower it sends both to the leader's collector.
 
 use std::{
     collections::{BTreeMap, VecDeque, btree_map::Entry},
@@ -16,16 +17,20 @@ use kv::{
 };
 use telemetry::names;
 use types::{
-    Instant, Region, RegionId, Request,
+    Feature, Instant, KeyRange, Region, RegionId, Request,
     txn::{Timestamp, TxnCommand},
 };
 
 use crate::{
     background::{self, Background, Priority},
     damage::Damage,
+    disk::version::ActiveVersion,
+    health::state::own::OwnHealth,
     ledger::Ledger,
     limits::{ARCHIVE_AFTER, COLLECT_LOOK_INTERVAL, COUNT_SLICE_BYTES},
-    mail::{CollectorMail, RaftMail},
+    mail::{CollectorMail, RaftMail, RemoverMail},
+    message::{DeadKind, DeadRows, Lane, StoreMessage},
+    ports::Transport,
     request::{Proposal, RequestContext, Responder},
     router::Router,
     shared::{Shared, parts},
@@ -36,22 +41,26 @@ use crate::{
 parts! {
     background: Background,
     damage: Damage,
+    health: OwnHealth,
     kv: dyn KvEngine,
     ledger: Ledger,
     router: Router,
     txns: Txns,
+    version: ActiveVersion,
     views: Views,
 }
 
 /// The actor that searches one region at a time.
 pub(crate) struct Collector {
     parts: Parts,
+    transport: Arc<dyn Transport>,
     /// The last complete search of each region.
     searched: BTreeMap<RegionId, Goal>,
     due: Vec<(Arc<Region>, Goal)>,
-    /// The deletions to archive, and the time for those of each region, ascending.
-    passed: BTreeMap<RegionId, Deletions>,
-    archive_times: VecDeque<(Instant, RegionId)>,
+    /// The reported ranges, each with the timestamp of its first report.
+    passed: BTreeMap<(RegionId, DeadKind), (KeyRange, Timestamp)>,
+    /// The time at which each of them is due, ascending.
+    passed_times: VecDeque<(Instant, (RegionId, DeadKind))>,
     running: Option<Running>,
     is_archive_next: bool,
     /// `None` until there is a safe point.
@@ -81,13 +90,7 @@ impl Worker for Collector {
         for mail in mail.drain(..) {
             match mail {
                 CollectorMail::Look => self.next_look = Some(now.monotonic),
-                CollectorMail::Passed(region_id, deletions) => match self.passed.entry(region_id) {
-                    Entry::Occupied(mut known) => known.get_mut().widen(deletions),
-                    Entry::Vacant(place) => {
-                        place.insert(deletions);
-                        self.archive_times.push_back((now.monotonic + ARCHIVE_AFTER, region_id));
-                    }
-                },
+                CollectorMail::Passed(rows) => self.on_passed(now.monotonic, rows),
                 CollectorMail::Removed(Some(count)) => {
                     metrics::counter!(names::TXN_COLLECTED).increment(count as u64);
                     self.running.iter_mut().for_each(|running| running.is_removing = false);
@@ -114,7 +117,7 @@ impl Worker for Collector {
         match &self.running {
             Some(running) => (!running.is_removing).then_some(self.next_slice),
             None if self.due.is_empty() => self
-                .archive_times
+                .passed_times
                 .front()
                 .map(|(at, _)| self.next_slice.max(*at))
                 .into_iter()
@@ -126,18 +129,36 @@ impl Worker for Collector {
 }
 
 impl Collector {
-    pub(crate) fn new(shared: &Shared) -> Collector {
-        let (searched, due, passed, archive_times) = Default::default();
+    pub(crate) fn new(shared: &Shared, transport: Arc<dyn Transport>) -> Collector {
+        let (searched, due, passed, passed_times) = Default::default();
         Collector {
             parts: Parts::of(shared),
+            transport,
             searched,
             due,
             passed,
-            archive_times,
+            passed_times,
             running: None,
             is_archive_next: false,
             next_look: None,
             next_slice: Instant::ZERO,
+        }
+    }
+
+    fn on_passed(&mut self, now: Instant, DeadRows { region_id, kind, range }: DeadRows) {
+        // Another store's report may come too late for the region, or too early for the version.
+        let is_here = region_id != RegionId::PLACEMENT && self.parts.views.find(region_id).is_some();
+        if !is_here || !self.parts.version.get().has(kind.feature()) {
+            return;
+        }
+        match self.passed.entry((region_id, kind)) {
+            // The timestamp stays, so that it can grow old.
+            Entry::Occupied(mut known) => known.get_mut().0.widen(range),
+            Entry::Vacant(place) => {
+                // A commit may lie one above the newest timestamp.
+                place.insert((range, Timestamp(self.parts.health.newest_timestamp()).next()));
+                self.passed_times.push_back((now + ARCHIVE_AFTER, (region_id, kind)));
+            }
         }
     }
 
@@ -166,14 +187,33 @@ impl Collector {
     /// Lets searches and archives take turns, so that a steady supply of one starves no other.
     fn next_job(&mut self, now: Instant) -> Option<Running> {
         self.is_archive_next = !self.is_archive_next || self.due.is_empty();
-        let archive = if self.is_archive_next { self.next_archive(now) } else { None };
+        let archive = if self.is_archive_next { self.take_report(now) } else { None };
         archive.or_else(|| self.due.pop().map(Running::new))
     }
 
-    fn next_archive(&mut self, now: Instant) -> Option<Running> {
-        let (_, region_id) = self.archive_times.pop_front_if(|(at, _)| *at <= now)?;
-        let job = Job::Archive(self.passed.remove(&region_id)?);
-        Some(Running { region: self.parts.views.find(region_id)?.region()?, job, is_removing: false })
+    /// Takes the next report that is due. Returns its job, unless that is another actor's.
+    fn take_report(&mut self, now: Instant) -> Option<Running> {
+        let (_, (region_id, kind)) = self.passed_times.pop_front_if(|(at, _)| *at <= now)?;
+        let (range, up_to) = self.passed.remove(&(region_id, kind))?;
+        let view = self.parts.views.find(region_id)?;
+        if let Some(leader) = view.read(|state| state.leader.filter(|leader| leader.id != state.peer.id)) {
+            if self.parts.version.get().has(Feature::DeadRowReports) {
+                let message = StoreMessage::DeadRows(DeadRows { region_id, kind, range });
+                self.transport.send(leader.store_id, Lane::Append, vec![message]);
+            }
+            return None;
+        }
+        match kind {
+            DeadKind::Expired => {
+                self.parts.router.remover.send(RemoverMail::Passed(region_id, range));
+                None
+            }
+            DeadKind::Deleted => {
+                let region = view.region()?;
+                let job = Job::Archive(Deletions::new(range.intersection(&region.range), up_to));
+                Some(Running { region, job, is_removing: false })
+            }
+        }
     }
 
     fn run_slice(&mut self, now: Instant, mut running: Running) {

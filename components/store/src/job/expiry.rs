@@ -7,10 +7,12 @@
 //!   ◀── time of the next one ── … until the region ends
 //! ```
 //!
+//! A range in which scans pass many expired values is searched too, however few of the bytes they are.
+//!
 //! No peer drops a value by its own judgement, so replicas cannot disagree.
 
 use std::{
-    collections::VecDeque,
+    collections::{BTreeMap, VecDeque, btree_map::Entry},
     sync::{Arc, atomic::Ordering},
 };
 
@@ -18,7 +20,7 @@ use actor::{Now, Worker};
 use engine::KvEngine;
 use kv::{expiry::Search, read::Budget};
 use telemetry::names;
-use types::{Epoch, Instant, RegionId, Request, WallTime};
+use types::{Epoch, Instant, KeyRange, RegionId, Request, WallTime};
 
 use crate::{
     background::{Background, Job, Priority},
@@ -51,18 +53,28 @@ parts! {
 pub(crate) struct Remover {
     parts: Parts,
     asked: VecDeque<RegionId>,
-    /// An apply worker asks once for each region, so there are no more than regions.
-    due: VecDeque<RegionId>,
+    /// A region is here at most once for each cause.
+    due: VecDeque<(RegionId, Cause)>,
+    /// The ranges of the searches for [`Cause::Scans`].
+    passed: BTreeMap<RegionId, KeyRange>,
     running: Option<Running>,
     /// The earliest time of the next slice.
     next_slice: Instant,
+}
+
+/// The reason for a search.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Cause {
+    Estimate,
+    Operator,
+    Scans,
 }
 
 /// A search that is under way.
 struct Running {
     region_id: RegionId,
     epoch: Epoch,
-    is_asked: bool,
+    cause: Cause,
     search: Search,
     /// True until the last slice's removal is applied.
     is_removing: bool,
@@ -74,7 +86,14 @@ impl Worker for Remover {
     fn round(&mut self, now: Now, mail: &mut Vec<RemoverMail>) {
         for mail in mail.drain(..) {
             match mail {
-                RemoverMail::Due(region_id) => self.due.push_back(region_id),
+                RemoverMail::Due(region_id) => self.due.push_back((region_id, Cause::Estimate)),
+                RemoverMail::Passed(region_id, range) => match self.passed.entry(region_id) {
+                    Entry::Occupied(mut known) => known.get_mut().widen(range),
+                    Entry::Vacant(place) => {
+                        place.insert(range);
+                        self.due.push_back((region_id, Cause::Scans));
+                    }
+                },
                 RemoverMail::Asked(region_ids) => self.asked.extend(region_ids),
                 RemoverMail::Removed(result) => self.on_removed(result),
             }
@@ -85,8 +104,8 @@ impl Worker for Remover {
     }
 
     fn deadline(&self) -> Option<Instant> {
-        let is_asked =
-            !self.asked.is_empty() || self.running.as_ref().is_some_and(|running| running.is_asked);
+        let is_asked = !self.asked.is_empty()
+            || self.running.as_ref().is_some_and(|running| running.cause == Cause::Operator);
         let has_work =
             self.running.as_ref().map_or(is_asked || !self.due.is_empty(), |running| !running.is_removing);
         has_work.then_some(if is_asked { Instant::ZERO } else { self.next_slice })
@@ -99,6 +118,7 @@ impl Remover {
             parts: Parts::of(shared),
             asked: VecDeque::new(),
             due: VecDeque::new(),
+            passed: BTreeMap::new(),
             running: None,
             next_slice: Instant::ZERO,
         }
@@ -106,31 +126,32 @@ impl Remover {
 
     fn take_step(&mut self, began: Instant) {
         let Some(mut running) = self.running.take().or_else(|| self.begin_next(began)) else { return };
-        let priority = Priority::urgent_if(running.is_asked || !self.asked.is_empty());
+        let priority = Priority::urgent_if(running.cause == Cause::Operator || !self.asked.is_empty());
         match self.run_slice(began, &mut running) {
             Ok(()) if running.is_removing || !running.search.is_done() => self.running = Some(running),
-            result => {
-                self.end(running.region_id, running.is_asked, result.map(|()| running.search.next_due()))
-            }
+            result => self.end(running.region_id, running.cause, result.map(|()| running.search.next_due())),
         }
         self.next_slice = self.parts.background.charge(Job::Expiry, priority, began);
     }
 
     fn begin_next(&mut self, now: Instant) -> Option<Running> {
-        let is_asked = !self.asked.is_empty();
-        let region_id = self.asked.pop_front().or_else(|| self.due.pop_front())?;
+        let asked = self.asked.pop_front().map(|region_id| (region_id, Cause::Operator));
+        let (region_id, cause) = asked.or_else(|| self.due.pop_front())?;
+        let range = if cause == Cause::Scans { self.passed.remove(&region_id)? } else { KeyRange::ALL };
         let led = self.parts.views.find(region_id).filter(|view| view.is_leader());
         let Some((region, expired_by)) = led.and_then(|view| view.region()).zip(removal_time(
             now,
             &self.parts.health,
             &self.parts.version,
         )) else {
-            self.end(region_id, is_asked, Err(Error::NotLeader { region_id, leader: None }));
+            self.end(region_id, cause, Err(Error::NotLeader { region_id, leader: None }));
             return None;
         };
+        // A split may have taken the keys away since the scan.
+        let range = Some(range.intersection(&region.range)).filter(|range| !range.is_empty())?;
         metrics::counter!(names::EXPIRY_SEARCHES).increment(1);
-        let search = Search::new(region_id, &region.range, expired_by);
-        Some(Running { region_id, epoch: region.epoch, is_asked, search, is_removing: false })
+        let search = Search::new(region_id, &range, expired_by);
+        Some(Running { region_id, epoch: region.epoch, cause, search, is_removing: false })
     }
 
     /// Reads a slice, and proposes the removal of its expired values. Each slice has a snapshot of its own, which then keeps no
@@ -173,20 +194,25 @@ impl Remover {
                 metrics::counter!(names::EXPIRY_REMOVED_BYTES).increment(size_bytes);
                 self.running = Some(Running { is_removing: false, ..running });
             }
-            Err(error) => self.end(running.region_id, running.is_asked, Err(error)),
+            Err(error) => self.end(running.region_id, running.cause, Err(error)),
         }
     }
 
-    fn end(&self, region_id: RegionId, is_asked: bool, result: Result<Option<WallTime>>) {
+    fn end(&self, region_id: RegionId, cause: Cause, result: Result<Option<WallTime>>) {
         if let Err(error) = &result {
             tracing::debug!(region = region_id.0, %error, "the search for expired values ends early");
         }
-        if is_asked {
-            let reclaiming = &self.parts.reclaiming;
-            reclaiming.regions_failed.fetch_add(result.is_err().into(), Ordering::SeqCst);
-            reclaiming.regions_left.fetch_sub(1, Ordering::SeqCst);
-        } else {
-            self.parts.router.send_apply(region_id, ApplyMail::Searched { region_id, result });
+        match cause {
+            Cause::Operator => {
+                let reclaiming = &self.parts.reclaiming;
+                reclaiming.regions_failed.fetch_add(result.is_err().into(), Ordering::SeqCst);
+                reclaiming.regions_left.fetch_sub(1, Ordering::SeqCst);
+            }
+            Cause::Estimate => {
+                self.parts.router.send_apply(region_id, ApplyMail::Searched { region_id, result })
+            }
+            // A part says nothing about the region's next search. After a failure, the next scan reports it again.
+            Cause::Scans => {}
         }
     }
 }

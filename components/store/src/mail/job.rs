@@ -1,13 +1,14 @@
 //! The mail of the background jobs.
 
 use engine::{FileReader, KvSnapshot, LifecycleRecord};
-use kv::{keys::EngineRange, rows::Walk, txn::Deletions};
-use types::{ClusterVersion, Digest, RegionId};
+use kv::{keys::EngineRange, rows::Walk};
+use types::{ClusterVersion, Digest, KeyRange, RegionId};
 use xxhash_rust::xxh3::Xxh3;
 
 use super::operation::RemovedPeer;
 use crate::{
     error::Result,
+    message::DeadRows,
     request::{
         Responder,
         admin::{Compaction, SplitKeys},
@@ -41,6 +42,8 @@ pub(crate) enum SizeMail {
 pub(crate) enum RemoverMail {
     /// The region's apply worker wants a search, whenever there is time.
     Due(RegionId),
+    /// Scans have passed many expired values in this range.
+    Passed(RegionId, KeyRange),
     /// An operator waits for searches of these regions.
     Asked(Vec<RegionId>),
     /// The answer to a removal, with the bytes that it has removed.
@@ -51,8 +54,8 @@ pub(crate) enum RemoverMail {
 pub(crate) enum CollectorMail {
     /// The safe point has moved.
     Look,
-    /// A scan has passed many deletions.
-    Passed(RegionId, Deletions),
+    /// A scan has passed many dead rows, here or on a follower.
+    Passed(DeadRows),
     /// The number of marks that a removal has named; `None`: it has failed.
     Removed(Option<usize>),
 }

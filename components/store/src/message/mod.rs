@@ -2,6 +2,7 @@
 //!
 //! This room is vocabulary: it knows no actor. [`crate::mail`] has the messages within a store.
 
+mod dead_rows;
 mod link;
 pub(crate) mod sleep;
 mod snapshot;
@@ -13,6 +14,7 @@ use types::{
 };
 
 pub use self::{
+    dead_rows::{DeadKind, DeadRows},
     link::{Lane, LinkReport, Probe},
     sleep::{Section, SleepDigest, SleepMessage, SleepOffer, Sleeper, SleeperList},
     snapshot::{SnapshotAck, SnapshotChunk, SnapshotHeader, SnapshotMessage, SnapshotStatus},
@@ -38,6 +40,8 @@ pub enum StoreMessage {
     Support(SupportMessage),
     /// Shows that a lane carries messages.
     Probe(Probe),
+    /// From a follower that serves scans to the leader, which alone can clear the rows away.
+    DeadRows(DeadRows),
 }
 
 /// A Raft message with its address.
@@ -169,6 +173,7 @@ impl StoreMessage {
             | StoreMessage::Sleep(_)
             | StoreMessage::Support(_)
             | StoreMessage::Probe(_)
+            | StoreMessage::DeadRows(_)
             | StoreMessage::Placement(_) => None,
         }
     }

@@ -13,7 +13,7 @@ use actor::{Now, Worker};
 use kv::read::{Budget, ReadScope};
 use types::{Answer, Instant};
 
-use super::{Parts, deletions::report_deletions};
+use super::{Parts, dead_rows::report_dead_rows};
 use crate::{
     admission::waiting::drop_request,
     damage::Damage,
@@ -92,8 +92,8 @@ impl LongRead {
                 .reply(Err(Error::late("the read took too long: ask for fewer keys or a smaller range")));
         } else {
             let advanced = self.advance(budget, &parts.damage);
-            // After each slice, because the deletions may be too many for the read to end.
-            report_deletions(self.region.id, &self.reading, parts);
+            // After each slice, because the dead rows may be too many for the read to end.
+            report_dead_rows(self.region.id, &self.reading, parts);
             match advanced {
                 Ok(Some(answer)) => {
                     drop(self.room);

@@ -22,7 +22,7 @@
 //! same reason the range of the region and the time by which values expire stay those of the first slice.
 
 mod damage;
-mod deletions;
+mod dead_rows;
 mod long;
 mod replica;
 mod round_snapshot;
@@ -40,7 +40,7 @@ use telemetry::names;
 use types::{Index, Instant, Region, Token};
 
 pub(crate) use self::long::DiskReader;
-use self::{deletions::report_deletions, replica::find_own_route, round_snapshot::RoundSnapshot};
+use self::{dead_rows::report_dead_rows, replica::find_own_route, round_snapshot::RoundSnapshot};
 use crate::{
     admission::{
         policy::awaited_until,
@@ -249,7 +249,7 @@ impl ReadWorker {
         *slice_bytes -= budget.spent_bytes();
         match begun {
             Ok((reading, Some(answer))) => {
-                report_deletions(region.id, &reading, &self.parts);
+                report_dead_rows(region.id, &reading, &self.parts);
                 self.load.count_read(region.id, &reading, &answer);
                 responder.reply_with(Ok(answer), token);
             }

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use types::{ClusterVersion, RegionId};
+use store::RequestContext;
+use types::{Answer, ClusterVersion, Command, KeyRange, Pair, Query, RegionId, Scan, StoreId};
 
 use crate::{
     FIRST,
@@ -115,4 +116,47 @@ fn a_full_disk_does_not_hold_the_removal_up() {
     assert!(matches!(cluster.put_to(RegionId::FIRST, "more", "1"), Err(store::Error::DiskFull(_))));
     pass(&mut cluster, 15);
     assert_eq!(copies(&cluster, "cached"), 0);
+}
+
+/// Returns a cluster whose keys `s00` to `s99` have expired, and are too few of the region's bytes for a search.
+fn after_a_wave(version: ClusterVersion) -> Cluster {
+    let mut cluster = three_voters(version);
+    cluster.put(FIRST, "large", &"x".repeat(100_000)).expect("it leads");
+    for at in 0..100 {
+        let context = RequestContext { region_id: RegionId::FIRST, ..RequestContext::default() };
+        let pair = Pair { key: format!("s{at:02}").into(), value: "1".into(), ttl_seconds: 5 };
+        cluster.submit(FIRST, context, Command::Put(pair)).expect("it leads");
+    }
+    pass(&mut cluster, 15);
+    cluster
+}
+
+fn scan_from(cluster: &mut Cluster, store_id: StoreId, start_key: &'static str) {
+    let scan = Scan { range: KeyRange::new(start_key, "t"), limit: 1, is_key_only: false, is_reverse: false };
+    assert_eq!(cluster.read_replica(store_id, Query::Scan(scan)), Ok(Answer::Pairs(Vec::new())));
+}
+
+#[test]
+fn many_expired_values_that_a_scan_passes_on_any_replica_are_removed() {
+    for (version, store_id, left_count) in [(3, FIRST, 0), (3, STORES[1], 3), (4, STORES[1], 0)] {
+        let mut cluster = after_a_wave(ClusterVersion(version));
+        scan_from(&mut cluster, store_id, "s90");
+        pass(&mut cluster, 10);
+        assert_eq!(copies(&cluster, "s99"), 3, "a few cost less than their removal");
+        scan_from(&mut cluster, store_id, "s01");
+        pass(&mut cluster, 10);
+        assert_eq!(["s00", "s01", "s99"].map(|key| copies(&cluster, key)), [3, left_count, left_count]);
+    }
+}
+
+#[test]
+fn a_split_after_the_scan_limits_the_removal_to_the_region() {
+    for (split_key, expected) in [("s50", [0, 3]), ("m", [3, 3])] {
+        let mut cluster = after_a_wave(ClusterVersion::LATEST);
+        cluster.put(FIRST, "z", &"x".repeat(100_000)).unwrap();
+        scan_from(&mut cluster, FIRST, "s");
+        cluster.admin(FIRST, cluster.split_at(FIRST, split_key, 7)).unwrap();
+        pass(&mut cluster, 10);
+        assert_eq!(["s49", "s50"].map(|key| copies(&cluster, key)), expected);
+    }
 }

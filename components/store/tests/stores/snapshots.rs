@@ -326,6 +326,7 @@ fn chunks_and_answers(cluster: &Cluster) -> (BTreeMap<u64, usize>, BTreeMap<u64,
             | StoreMessage::Sleep(_)
             | StoreMessage::Support(_)
             | StoreMessage::Probe(_)
+            | StoreMessage::DeadRows(_)
             | StoreMessage::Placement(_) => {}
         }
     }

@@ -1,6 +1,7 @@
 //! Conversions of the messages between stores. `proto` converts Raft messages; this module converts the others.
 
 mod batch;
+mod dead_rows;
 mod link;
 #[cfg(test)]
 mod properties;
@@ -63,6 +64,7 @@ pub(crate) fn size_of(message: &StoreMessage) -> usize {
             SnapshotStatus::Refused(reason) => reason.len(),
             SnapshotStatus::Continue { .. } | SnapshotStatus::Done => 0,
         },
+        StoreMessage::DeadRows(rows) => rows.range.start_key.len() + rows.range.end_key.len(),
         StoreMessage::Placement(message) => message.body.len(),
         StoreMessage::Membership(MembershipMessage::Question { .. } | MembershipMessage::Absorbed { .. }) => {
             0
@@ -97,6 +99,7 @@ pub(crate) fn own_size_of(message: &StoreMessage) -> usize {
         | StoreMessage::Sleep(_)
         | StoreMessage::Support(_)
         | StoreMessage::Probe(_)
+        | StoreMessage::DeadRows(_)
         | StoreMessage::Membership(_) => 0,
     };
     size_of(message) - held
@@ -150,6 +153,7 @@ pub(crate) fn encode(message: StoreMessage) -> Result<wire::StoreMessage> {
         }
         StoreMessage::Sleep(message) => sleep::encode(message),
         StoreMessage::Support(message) => support::encode(message),
+        StoreMessage::DeadRows(rows) => Body::DeadRows(dead_rows::encode(rows)),
         StoreMessage::Probe(probe) => Body::Probe(link::encode_probe(probe)),
     };
     Ok(wire::StoreMessage { message: Some(body) })
@@ -211,6 +215,7 @@ pub(crate) fn decode(message: wire::StoreMessage) -> Result<StoreMessage> {
         Body::RaftBatch(_) => {
             return Err(Error::Inconsistent { message: "RaftBatch", reason: "it is not one message" });
         }
+        Body::DeadRows(rows) => StoreMessage::DeadRows(dead_rows::decode(rows)?),
         Body::Probe(probe) => StoreMessage::Probe(link::decode_probe(probe)?),
         Body::SupportAnswer(answer) => support::decode_answer(answer)?,
         Body::SupportQuestion(list) => support::decode_release(ReleaseStep::Asked, list)?,

@@ -257,6 +257,7 @@ impl SyncMarks {
             | StoreMessage::Membership(_)
             | StoreMessage::Sleep(_)
             | StoreMessage::Probe(_)
+            | StoreMessage::DeadRows(_)
             | StoreMessage::Support(_) => None,
         };
         if let Some(mark) = told.filter(|mark| Some(mark) > self.others.get(&from)) {
