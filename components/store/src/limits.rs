@@ -125,7 +125,7 @@ pub(crate) const SNAPSHOT_CHUNK_BYTES: usize = 512 << 10;
 /// A chunk, or a slice of another long task, takes no more than this part of the ledger's limit.
 pub(crate) const SLICE_LEDGER_PART: u64 = 64;
 
-/// Chunks of one transfer that may be under way.
+/// The bytes of one transfer that may be under way, in chunks of the usual size.
 pub(crate) const SNAPSHOT_WINDOW_CHUNKS: usize = 8;
 
 /// The sender repeats a header or a chunk that is not answered in this time.

@@ -258,6 +258,26 @@ fn a_transfer_goes_on_from_where_its_connection_broke() {
     assert_eq!(header_count(&cluster), 1, "it is one transfer");
 }
 
+#[test]
+fn a_stalled_transfer_of_large_values_leaves_memory_for_writes() {
+    let mut cluster = without_the_third_for_long("small");
+    cluster.is_forgetful = true;
+    let value = "v".repeat(usize::try_from(LEDGER_BYTES / 14).unwrap());
+    for number in 0..10 {
+        assert_eq!(cluster.put(FIRST, &format!("big-{number}"), &value), Ok(Outcome::Done));
+        cluster.advance(Duration::from_millis(200));
+    }
+    cluster.lose(|_, _, message| matches!(message, StoreMessage::Snapshot(SnapshotMessage::Chunk(_))));
+    cluster.heal(THIRD);
+    cluster.advance(Duration::from_millis(900));
+    let held_bytes = cluster.store(FIRST).ledger().account_bytes(Account::SnapshotsSent);
+    assert!((1..LEDGER_BYTES / 4).contains(&held_bytes), "the transfer holds {held_bytes} bytes");
+    assert_eq!(cluster.put(FIRST, "more", &value), Ok(Outcome::Done));
+    cluster.lose_nothing();
+    cluster.advance(Duration::from_secs(4));
+    assert_eq!(cluster.stored(THIRD, "big-9").as_deref(), Some(value.as_bytes()));
+}
+
 /// Raft may have to read the log back before it can accept or refuse a snapshot, and there may be no memory for that.
 /// It must not accept the snapshot later, after its data is gone.
 #[test]

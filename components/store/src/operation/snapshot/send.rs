@@ -244,11 +244,12 @@ impl SnapshotWorker {
         let SendStage::Streaming { next_chunk, unacked } = &mut sending.stage else {
             return None;
         };
-        // Without memory for a chunk, the transfer goes on after the next acknowledgement, or after a while.
-        if unacked.len() >= SNAPSHOT_WINDOW_CHUNKS || sending.walk.is_done() {
+        // A large value enlarges its chunk. If the window counted chunks, a stalled transfer could take the writes' memory.
+        let reserved_bytes = sending.reservation.bytes();
+        if reserved_bytes >= (SNAPSHOT_WINDOW_CHUNKS * chunk_bytes) as u64 || sending.walk.is_done() {
             return None;
         }
-        let reserved_bytes = sending.reservation.bytes();
+        // Without memory for a chunk, the transfer goes on after the next acknowledgement, or after a while.
         if !sending.reservation.grow(chunk_bytes) {
             return None;
         }
