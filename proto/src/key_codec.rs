@@ -26,6 +26,10 @@ pub fn encode_query(mut query: Query, key_mode: KeyMode) -> Result<Query, String
     if key_mode != KeyMode::Raw {
         let is_txn = query.txn().is_some();
         query.change_keys(|key| store_key(key, key_mode, is_txn), encode_range)?;
+        // No decoding of the answer could correct a sum.
+        if let Query::Checksum { ranges } = query {
+            return Ok(Query::DecodedChecksum { ranges });
+        }
     }
     Ok(query)
 }

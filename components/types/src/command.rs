@@ -254,7 +254,7 @@ impl Query {
                 TxnQuery::Scan(scan) => scan.ranges.first().map(|range| &range.start_key),
                 TxnQuery::Locks(_) => None,
             },
-            Query::Checksum { .. } | Query::PlacementRows { .. } => None,
+            Query::Checksum { .. } | Query::DecodedChecksum { .. } | Query::PlacementRows { .. } => None,
         }
     }
 
@@ -276,7 +276,9 @@ impl Query {
             Query::Txn(query) => return query.change_keys(on_key, on_range),
             Query::Scan(scan) => on_range(&mut scan.range),
             Query::BatchScan { scans } => scans.iter_mut().for_each(|scan| on_range(&mut scan.range)),
-            Query::Checksum { ranges } => ranges.iter_mut().for_each(on_range),
+            Query::Checksum { ranges } | Query::DecodedChecksum { ranges } => {
+                ranges.iter_mut().for_each(on_range)
+            }
             // Its rows are no keys of users.
             Query::PlacementRows { .. } => {}
         }
@@ -388,6 +390,8 @@ pub enum Query {
     KeyTtl { key: Bytes },
     /// The XOR of CRC-64/XZ over key and value of each pair, with counts.
     Checksum { ranges: Vec<KeyRange> },
+    /// The same for keys that are stored in memcomparable form. It sums them as their client has written them.
+    DecodedChecksum { ranges: Vec<KeyRange> },
     /// A page of placement's rows, in order of their keys. Only the placement group answers it.
     PlacementRows {
         prefix: Bytes,
@@ -421,7 +425,7 @@ pub enum Answer {
     Pairs(Vec<(Bytes, Bytes)>),
     /// The answer to `KeyTtl`. `None` means that the key does not exist, and zero that its value never expires.
     Ttl(Option<u64>),
-    /// The answer to `Checksum`.
+    /// The answer to `Checksum` and `DecodedChecksum`.
     Checksum {
         /// The XOR of the pairs' checksums.
         checksum: u64,

@@ -492,6 +492,7 @@ fn read(state: &mut State, _: Option<(u64, u64)>, query: Query) -> Answer {
         Query::BatchScan { .. }
         | Query::KeyTtl { .. }
         | Query::Checksum { .. }
+        | Query::DecodedChecksum { .. }
         | Query::PlacementRows { .. }
         | Query::Txn(_) => {
             unreachable!("not asked here")

@@ -4,10 +4,10 @@ use std::{collections::VecDeque, ops::ControlFlow};
 
 use crc::{CRC_64_XZ, Crc, Table};
 use engine::KvSnapshot;
-use types::{Answer, KeyRange};
+use types::{Answer, KeyRange, memcomparable::decode_key};
 
-use super::{Budget, ReadScope, live, passed::Passed};
-use crate::{Result, value::Stored};
+use super::{Budget, ReadScope, check_count, live, passed::Passed};
+use crate::{Result, limits::QUERY_RANGES_MAX, value::Stored};
 
 /// The algorithm, with tables for 16 bytes at a time.
 static CRC: Crc<u64, Table<16>> = Crc::<u64, Table<16>>::new(&CRC_64_XZ);
@@ -16,6 +16,7 @@ static CRC: Crc<u64, Table<16>> = Crc::<u64, Table<16>>::new(&CRC_64_XZ);
 pub(super) struct Checksum {
     /// The ranges that are still to be read.
     ranges: VecDeque<KeyRange>,
+    decodes_keys: bool,
     checksum: u64,
     total_pairs: u64,
     total_bytes: u64,
@@ -23,14 +24,16 @@ pub(super) struct Checksum {
 }
 
 impl Checksum {
-    pub(super) fn new(ranges: Vec<KeyRange>) -> Checksum {
-        Checksum {
+    pub(super) fn new(ranges: Vec<KeyRange>, decodes_keys: bool) -> Result<Checksum> {
+        check_count("ranges", ranges.len(), QUERY_RANGES_MAX)?;
+        Ok(Checksum {
             ranges: ranges.into(),
+            decodes_keys,
             checksum: 0,
             total_pairs: 0,
             total_bytes: 0,
             expired: Passed::default(),
-        }
+        })
     }
 
     pub(super) fn advance(
@@ -39,7 +42,7 @@ impl Checksum {
         snapshot: &dyn KvSnapshot,
         budget: &mut Budget,
     ) -> Result<Option<Answer>> {
-        let Checksum { ranges, checksum, total_pairs, total_bytes, expired } = self;
+        let Checksum { ranges, decodes_keys, checksum, total_pairs, total_bytes, expired } = self;
         while let Some(range) = ranges.front_mut() {
             if budget.is_spent() {
                 return Ok(None);
@@ -52,6 +55,8 @@ impl Checksum {
                 budget,
                 expired,
                 &mut |key, Stored { user_value: value, .. }| {
+                    let decoded = if *decodes_keys { decode_key(key) } else { None };
+                    let key = decoded.as_deref().unwrap_or(key);
                     *checksum ^= crc64(&[key, value]);
                     *total_pairs += 1;
                     *total_bytes += (key.len() + value.len()) as u64;

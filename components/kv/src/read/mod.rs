@@ -70,10 +70,8 @@ impl Reading {
                 check_count("ranges", scans.len(), QUERY_RANGES_MAX)?;
                 Work::Scans(Scans::new(scans)?)
             }
-            Query::Checksum { ranges } => {
-                check_count("ranges", ranges.len(), QUERY_RANGES_MAX)?;
-                Work::Checksum(Checksum::new(ranges))
-            }
+            Query::Checksum { ranges } => Work::Checksum(Checksum::new(ranges, false)?),
+            Query::DecodedChecksum { ranges } => Work::Checksum(Checksum::new(ranges, true)?),
         }))
     }
 
@@ -147,6 +145,7 @@ fn answer_short(
         | Query::Scan(_)
         | Query::BatchScan { .. }
         | Query::Checksum { .. }
+        | Query::DecodedChecksum { .. }
         | Query::Txn(_) => {
             unreachable!("these work in slices")
         }

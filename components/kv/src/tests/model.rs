@@ -185,7 +185,10 @@ impl Model {
                     |expiry: u64| if expiry == u64::MAX { 0 } else { (expiry - wall).div_ceil(1_000) };
                 Answer::Ttl(expiry.map(seconds_left))
             }),
-            Query::Checksum { .. } | Query::PlacementRows { .. } | Query::Txn(_) => {
+            Query::Checksum { .. }
+            | Query::DecodedChecksum { .. }
+            | Query::PlacementRows { .. }
+            | Query::Txn(_) => {
                 unreachable!("not generated")
             }
         }
