@@ -71,6 +71,8 @@ pub enum Feature {
     RangeRequests,
     /// The flag in store heartbeats with which a store that is out of disk space refuses entries.
     EntryRefusals,
+    /// The write conflict of a forced lock that has met a newer commit, and takes no lock.
+    ForcedConflicts,
     /// The unreachable stores in a store's report, and the missing witnesses in its vitals.
     LinkReports,
     /// The message in which a follower names the expired or deleted keys that slow its scans.
@@ -118,6 +120,7 @@ impl Feature {
             Feature::EntryRefusals
             | Feature::BackupKeyspaces
             | Feature::RestoreSafePoints
+            | Feature::ForcedConflicts
             | Feature::LinkReports
             | Feature::DeadRowReports
             | Feature::PinnedStores

@@ -3,9 +3,12 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use types::txn::{
-    Assertion, Conflict, ConflictReason, KeyError, Lock, LockKeys, LockKind, Locking, Mutation, Timestamp,
-    TxnCommand, TxnOutcome, Unlock,
+use types::{
+    ClusterVersion, Feature,
+    txn::{
+        Assertion, Conflict, ConflictReason, KeyError, Lock, LockKeys, LockKind, Locking, Mutation,
+        Timestamp, TxnCommand, TxnOutcome, Unlock,
+    },
 };
 
 use super::{
@@ -25,14 +28,14 @@ struct Planned {
     value: Option<Value>,
 }
 
-pub(super) fn lock(request: &LockKeys, rows: &mut Rows<'_>) -> Result<TxnOutcome> {
+pub(super) fn lock(request: &LockKeys, version: ClusterVersion, rows: &mut Rows<'_>) -> Result<TxnOutcome> {
     let (mut locks, mut values, mut value_bytes) = (BTreeMap::new(), Vec::new(), 0);
     let (mut passed_ts, mut lock_bytes) = (Timestamp::ZERO, 0);
     let outcome = |result, conflict_ts| {
         TxnOutcome::Locking(Locking { result, is_forced: request.is_forced, conflict_ts })
     };
     for mutation in &request.mutations {
-        let Planned { lock, is_changed, value } = match plan(request, mutation, rows)? {
+        let Planned { lock, is_changed, value } = match plan(request, mutation, version, rows)? {
             Ok(planned) => planned,
             Err(error) => return Ok(outcome(Err(error), Timestamp::ZERO)),
         };
@@ -89,6 +92,7 @@ pub(super) fn unlock(request: &Unlock, rows: &mut Rows<'_>) -> Result<TxnOutcome
 fn plan(
     request: &LockKeys,
     mutation: &Mutation,
+    version: ClusterVersion,
     rows: &mut Rows<'_>,
 ) -> Result<std::result::Result<Planned, KeyError>> {
     let (key, start_ts) = (&mutation.key, request.start_ts);
@@ -104,7 +108,14 @@ fn plan(
     let ending = rows.ending_with(key, start_ts, newest.as_ref())?;
     let mut for_update_ts = request.for_update_ts;
     if let Some(newer) = newest.as_ref().filter(|newest| newest.commit_ts > request.for_update_ts) {
-        if !request.is_forced || ending.is_some() {
+        // Only a lock can report the commit that it has passed. Without one, the client would keep its older snapshot.
+        let stays_unlocked = if newer.value.is_some() {
+            mutation.assertion == Assertion::Absent
+        } else {
+            request.skips_absent
+        };
+        if !request.is_forced || ending.is_some() || (stays_unlocked && version.has(Feature::ForcedConflicts))
+        {
             return Ok(Err(KeyError::Conflict(Box::new(Conflict {
                 key: key.clone(),
                 primary: request.primary.clone(),

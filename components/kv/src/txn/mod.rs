@@ -97,7 +97,7 @@ impl<'a> Handler<'a> for Step<'a> {
             TxnCommand::Commit(request) => finish::commit(request, &mut rows)?,
             TxnCommand::Rollback(request) => finish::rollback(request, &mut rows)?,
             TxnCommand::Resolve(request) => finish::resolve(request, &mut rows)?,
-            TxnCommand::LockKeys(request) => lock_keys::lock(request, &mut rows)?,
+            TxnCommand::LockKeys(request) => lock_keys::lock(request, scope.version, &mut rows)?,
             TxnCommand::Unlock(request) => lock_keys::unlock(request, &mut rows)?,
             TxnCommand::Heartbeat(request) => status::heartbeat(request, &mut rows)?,
             TxnCommand::CheckStatus(request) => status::check(request, &mut rows)?,
