@@ -71,6 +71,8 @@ pub enum Feature {
     RangeRequests,
     /// The flag in store heartbeats with which a store that is out of disk space refuses entries.
     EntryRefusals,
+    /// The empty raw key. Older binaries refuse a backup that has it.
+    EmptyKey,
     /// The write conflict of a forced lock that has met a newer commit, and takes no lock.
     ForcedConflicts,
     /// The unreachable stores in a store's report, and the missing witnesses in its vitals.
@@ -120,6 +122,7 @@ impl Feature {
             Feature::EntryRefusals
             | Feature::BackupKeyspaces
             | Feature::RestoreSafePoints
+            | Feature::EmptyKey
             | Feature::ForcedConflicts
             | Feature::LinkReports
             | Feature::DeadRowReports

@@ -58,8 +58,7 @@ impl TryFrom<wire::RawPutRequest> for Command {
 
     fn try_from(request: wire::RawPutRequest) -> Result<Command> {
         check_column_family(request.cf)?;
-        let key = stored_key(request.key)?;
-        Ok(Command::Put(Pair { key, value: request.value, ttl_seconds: request.ttl }))
+        Ok(Command::Put(Pair { key: request.key, value: request.value, ttl_seconds: request.ttl }))
     }
 }
 
@@ -76,9 +75,9 @@ impl TryFrom<wire::RawBatchPutRequest> for Command {
         let ttl_of_all = ttls.first().copied().unwrap_or(request.ttl);
         let pairs = request.pairs.into_iter().enumerate().map(|(at, pair)| {
             let ttl_seconds = ttls.get(at).copied().unwrap_or(ttl_of_all);
-            Ok(Pair { key: stored_key(pair.key)?, value: pair.value, ttl_seconds })
+            Pair { key: pair.key, value: pair.value, ttl_seconds }
         });
-        Ok(Command::BatchPut { pairs: pairs.collect::<Result<_>>()? })
+        Ok(Command::BatchPut { pairs: pairs.collect() })
     }
 }
 
@@ -117,7 +116,7 @@ impl TryFrom<wire::RawCasRequest> for Command {
     fn try_from(request: wire::RawCasRequest) -> Result<Command> {
         check_column_family(request.cf)?;
         Ok(Command::CompareAndSwap(CompareAndSwap {
-            key: stored_key(request.key)?,
+            key: request.key,
             expected: (!request.previous_not_exist).then_some(request.previous_value),
             replacement: (!request.delete).then_some(request.value),
             ttl_seconds: request.ttl,
@@ -198,11 +197,6 @@ impl TryFrom<wire::RawChecksumRequest> for Query {
 /// Checks the column family. There is only one: older clients name it, and newer ones leave the name out.
 fn check_column_family(name: String) -> Result<()> {
     if name.is_empty() || name == "default" { Ok(()) } else { Err(Error::ColumnFamily(name)) }
-}
-
-/// Refuses the empty key, which clients write when they warm up their connections.
-fn stored_key(key: Bytes) -> Result<Bytes> {
-    if key.is_empty() { Err(Error::EmptyKey) } else { Ok(key) }
 }
 
 /// Returns the range in ascending form: a reverse scan names its upper bound first.
@@ -299,14 +293,6 @@ mod tests {
         assert!(Query::try_from(get("default")).is_ok());
         let refused = Query::try_from(get("write")).unwrap_err();
         assert_eq!(refused.to_string(), "column family \"write\" does not exist: only \"default\" does");
-    }
-
-    #[test]
-    fn empty_keys_are_not_stored() {
-        assert_eq!(Command::try_from(wire::RawPutRequest::default()), Err(Error::EmptyKey));
-        assert_eq!(Command::try_from(wire::RawCasRequest::default()), Err(Error::EmptyKey));
-        assert!(Command::try_from(wire::RawDeleteRequest::default()).is_ok());
-        assert!(Query::try_from(wire::RawGetRequest::default()).is_ok());
     }
 
     #[test]

@@ -54,7 +54,7 @@ async fn keys_and_entries_have_bounds_in_writes_and_none_in_look_ups() -> Result
     let too_long = vec![b'k'; KEY_BYTES_MAX + 1];
     let done = client.raw_put(put(&context, longest.clone(), b"1".to_vec())).await?.into_inner();
     assert_eq!(done, kv::RawPutResponse::default());
-    for key in [too_long.clone(), Vec::new()] {
+    for key in [too_long.clone(), vec![b'k'; 1 << 20]] {
         let refused = client.raw_put(put(&context, key.clone(), b"1".to_vec())).await?.into_inner();
         assert!(!refused.error.is_empty() && refused.region_error.is_none(), "{refused:?}");
         let delete = kv::RawDeleteRequest {

@@ -214,9 +214,9 @@ async fn clients_can_act_on_refusals() {
     assert!(answer.region_error.is_none() && answer.error.contains("keyspace"), "{answer:?}");
     let answer = refusal(kv::Context { cluster_id: 5, ..context.clone() }).await;
     assert!(answer.error.contains("cluster 5"), "{answer:?}");
-    // Some clients warm their connections up with an empty key, which must not be stored.
+    // Some clients warm their connections up with the empty key.
     let answer = api.tikv().raw_put(put(Some(context), "", "v")).await.expect("answered").into_inner();
-    assert!(!answer.error.is_empty());
+    assert_eq!(answer, kv::RawPutResponse::default());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -123,18 +123,16 @@ impl Manifest {
         let spans = bounds.map(|(start_key, end_key)| KeyRange { start_key, end_key }.intersection(range));
         spans
             .zip([None].into_iter().chain(self.chunks().map(Some)))
+            // Nothing lies before the empty key, which as an end would mean "no bound".
+            .skip(usize::from(starts().next().is_some_and(|key| key.is_empty())))
             .filter(|(span, _)| !span.is_empty())
             .collect()
     }
 
     /// Checks that this is the manifest of backup `id`, and that its ranges and chunks fit together.
     pub(crate) fn check(&self, id: BackupId) -> Result<(), String> {
-        let is_inside = |range: &Range| {
-            range
-                .chunks
-                .iter()
-                .all(|chunk| !chunk.first_key.is_empty() && range.keys.contains_key(&chunk.first_key))
-        };
+        let is_inside =
+            |range: &Range| range.chunks.iter().all(|chunk| range.keys.contains_key(&chunk.first_key));
         if self.id != id {
             Err(format!("belongs to backup {}", self.id))
         } else if !KeyRange::ALL.is_tiled_by(self.ranges.iter().map(|it| &it.keys)) {

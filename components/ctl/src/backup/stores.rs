@@ -315,6 +315,10 @@ impl Stores for Cluster {
 
 impl Target for Cluster {
     fn check(&self, pair: &StoredPair) -> backup::Result<()> {
+        if pair.key.is_empty() && !self.version.get().has(Feature::EmptyKey) {
+            let text = "nothing was done: the backup has the empty key, which needs cluster version 4";
+            return Err(Error::port(Failure::new(Code::Refused, text).hint("run `sheaf upgrade finalize`")));
+        }
         let is_txn = || self.txn_part(&KeyRange::ALL).is_some_and(|part| part.contains_key(&pair.key));
         if !needs_version_3(&pair.key, &pair.value)
             || self.version.get().has(Feature::LargePrewrites)

@@ -178,7 +178,7 @@ fn survey(
         if is_txn && needs_version_3(&stored_key, &row.pair.value) {
             survey.largest_line.get_or_insert(rows.line);
         }
-        ascends &= last_key < row.pair.key;
+        ascends &= survey.row_count == 1 || last_key < row.pair.key;
         last_key = row.pair.key;
     }
     // The keys of an export ascend, so it needs no memory for each row.

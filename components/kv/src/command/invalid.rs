@@ -5,7 +5,7 @@ use crate::limits::{COMMAND_BYTES_MAX, KEY_BYTES_MAX, STORED_KEY_BYTES_MAX};
 /// The reason to refuse a command before it is proposed. The text tells the sender what to do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Invalid {
-    /// A key without bytes.
+    /// An empty key of a placement row, or of a transaction, whose stored keys are encoded.
     #[error("a key is empty: give each key at least one byte")]
     EmptyKey,
     #[error("a key has {size_bytes} bytes, and {KEY_BYTES_MAX} are allowed: shorten it, or use a hash of it")]
@@ -23,8 +23,12 @@ pub enum Invalid {
 /// Checks that a key can be stored. The server has checked the length that it has for its user.
 pub(crate) fn check_key(key: &[u8]) -> Result<(), Invalid> {
     match key.len() {
-        0 => Err(Invalid::EmptyKey),
-        1..=STORED_KEY_BYTES_MAX => Ok(()),
+        0..=STORED_KEY_BYTES_MAX => Ok(()),
         size_bytes => Err(Invalid::KeyTooLong { size_bytes }),
     }
+}
+
+/// Checks a key of placement or of a transaction. Only a raw key may be empty as it is stored.
+pub(crate) fn check_nonempty_key(key: &[u8]) -> Result<(), Invalid> {
+    if key.is_empty() { Err(Invalid::EmptyKey) } else { check_key(key) }
 }

@@ -25,7 +25,7 @@ use crate::{RegionTime, Result, Round, txn, value::Expiry};
 pub use crate::limits::{COMMAND_BYTES_MAX as SIZE_BYTES_MAX, KEY_BYTES_MAX};
 pub use bounds::Bounds;
 pub use invalid::Invalid;
-pub(crate) use invalid::check_key;
+pub(crate) use invalid::check_nonempty_key;
 
 /// The region and the moment in which a command is applied. Every field is the same on each peer of the region.
 #[derive(Clone, Copy, Debug)]
@@ -184,7 +184,6 @@ mod tests {
     fn keys_have_a_length() {
         let longest = types::memcomparable::encode_key(&[b'r'; 4 + KEY_BYTES_MAX]).len();
         for (key_bytes, expected) in [
-            (0, Err(Invalid::EmptyKey)),
             (1, Ok(())),
             (longest, Ok(())),
             (longest + 1, Err(Invalid::KeyTooLong { size_bytes: longest + 1 })),
@@ -192,6 +191,14 @@ mod tests {
             for command in commands_with(key_bytes) {
                 assert_eq!(check(&command), expected, "a key of {key_bytes} bytes in {command:?}");
             }
+        }
+    }
+
+    #[test]
+    fn only_a_raw_key_may_be_empty() {
+        for command in commands_with(0) {
+            let refusal = matches!(command, Command::Placement(_)).then_some(Invalid::EmptyKey);
+            assert_eq!(check(&command).err(), refusal, "{command:?}");
         }
     }
 

@@ -3,15 +3,15 @@
 use engine::KvEngine;
 use types::{Condition, Outcome, PlacementTxn};
 
-use super::{Bounds, Handler, Invalid, Scope, invalid::check_key};
+use super::{Bounds, Handler, Invalid, Scope, invalid::check_nonempty_key};
 use crate::{Result, Round, keys};
 
 pub(super) struct Transaction<'a>(pub(super) &'a PlacementTxn);
 
 impl<'a> Handler<'a> for Transaction<'a> {
     fn check(&self) -> std::result::Result<(), Invalid> {
-        self.0.conditions.iter().try_for_each(|condition| check_key(key_of(condition)))?;
-        self.0.writes.iter().try_for_each(|(key, _)| check_key(key))
+        self.0.conditions.iter().try_for_each(|condition| check_nonempty_key(key_of(condition)))?;
+        self.0.writes.iter().try_for_each(|(key, _)| check_nonempty_key(key))
     }
 
     fn bounds(&self) -> Bounds<'a> {

@@ -32,7 +32,7 @@ pub use self::{
 pub use crate::rows::inherit as inherit_safe_point;
 use crate::{
     Invalid, Result, Round,
-    command::{Bounds, Handler, Scope, check_key},
+    command::{Bounds, Handler, Scope, check_nonempty_key},
     keys::{TxnRow, safe_point_key},
 };
 
@@ -41,7 +41,7 @@ pub(crate) struct Step<'a>(pub(crate) &'a TxnCommand);
 
 impl<'a> Handler<'a> for Step<'a> {
     fn check(&self) -> std::result::Result<(), Invalid> {
-        self.0.keys().chain(self.0.named_keys()).try_for_each(|key| check_key(key))?;
+        self.0.keys().chain(self.0.named_keys()).try_for_each(|key| check_nonempty_key(key))?;
         let require = |holds: bool, text| if holds { Ok(()) } else { Err(Invalid::Txn(text)) };
         require(
             self.0.locking_ts().is_none_or(|ts| !ts.is_zero()),

@@ -1,5 +1,6 @@
 //! A store's part in a restore: it fences the regions that it leads. The crate `backup` has the procedure.
 
+use kv::command::{Bounds, bounds};
 use types::{Command, Feature, KeyRange, RegionId, size::COMMAND_BYTES_MAX};
 
 use crate::{
@@ -30,12 +31,16 @@ impl Store {
         None
     }
 
-    /// Returns the error for a proposal with a fence, an owner or a size that some peer might not know.
+    /// Returns the error for a proposal with a fence, an owner, a key or a size that some peer might not know.
     pub(super) fn refusal_for_version(&self, proposal: &Proposal) -> Option<Error> {
         let (version, command) = (self.inner.version.get(), &proposal.request.command);
         let has_owner = proposal.request.owner > 0 || matches!(command, Command::Fence { .. });
         let error = if has_owner && !version.has(Feature::RestoreOwners) {
             Error::busy("the store does not yet know of cluster version 3")
+        } else if !version.has(Feature::EmptyKey)
+            && matches!(bounds(command), Bounds::Keys { first_key, .. } if first_key.is_empty())
+        {
+            Error::Invalid("the empty key needs cluster version 4: run `sheaf upgrade finalize`".to_owned())
         } else if !version.has(Feature::LargePrewrites) && command.expanded_bytes() > COMMAND_BYTES_MAX {
             from_invalid(
                 &kv::Invalid::TooLarge { size_bytes: command.expanded_bytes() },

@@ -46,3 +46,16 @@ fn a_leader_writes_its_own_version_and_followers_take_any_that_they_know() {
     assert_eq!(cluster.store(first).cluster_version(), ClusterVersion::LATEST);
     assert!(["a", "b", "c"].iter().all(|key| STORES.iter().all(|id| cluster.stored(*id, key).is_some())));
 }
+
+#[test]
+fn the_empty_key_needs_version_4_and_reaches_new_replicas() {
+    let mut cluster = Cluster::with_stores(3);
+    for (version, is_taken) in [(3, false), (4, true)] {
+        STORES.into_iter().for_each(|id| cluster.store(id).raise_version(ClusterVersion(version)));
+        cluster.settle();
+        assert_eq!(cluster.put_to(RegionId::FIRST, "", "value").is_ok(), is_taken);
+    }
+    cluster.grow_to_three_voters();
+    cluster.pass(Duration::from_secs(1));
+    assert!(STORES.iter().all(|id| cluster.stored(*id, "").is_some()));
+}

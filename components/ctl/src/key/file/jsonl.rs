@@ -18,7 +18,10 @@ use super::{
     fields::{NAMES, TTL, place_of},
     is_blank, is_comment,
 };
-use crate::lines::{Lines, ROW_BYTES_MAX};
+use crate::{
+    key_format::KeyFormat,
+    lines::{Lines, ROW_BYTES_MAX},
+};
 
 /// The most lines of one object. It is parsed again with each of them.
 const OBJECT_LINES_MAX: u64 = 32;
@@ -45,6 +48,7 @@ struct Line {
 
 pub(super) fn write(sink: &mut impl Write, pair: &StoredPair) -> io::Result<()> {
     let (key, value, encoding) = match (str::from_utf8(&pair.key), str::from_utf8(&pair.value)) {
+        (Ok(""), _) => (String::new(), KeyFormat::Text.show(&pair.value), Some("escaped")),
         (Ok(key), Ok(value)) => (key.to_owned(), value.to_owned(), None),
         (Err(_), _) | (_, Err(_)) => {
             (STANDARD.encode(&pair.key), STANDARD.encode(&pair.value), Some("base64"))

@@ -145,8 +145,13 @@ impl Row {
             fields::decode(text, encoding).map_err(|cause| format!("the {name} {cause}"))
         };
         let (key, value) = (decode("key", key)?, decode("value", value)?);
-        if !(1..=KEY_BYTES_MAX).contains(&key.len()) {
-            return Err(format!("the key has {} bytes, and may have 1 to {KEY_BYTES_MAX}", key.len()));
+        // An empty cell is mostly a mistake, so the empty key must stand as an export writes it.
+        if key.is_empty() && encoding != Some("escaped") {
+            return Err(
+                "the key has 0 bytes: if you mean the empty key, set the encoding to escaped".to_owned()
+            );
+        } else if key.len() > KEY_BYTES_MAX {
+            return Err(format!("the key has {} bytes, and may have at most {KEY_BYTES_MAX}", key.len()));
         }
 
         if expires_at.is_some() && ttl.is_some() {

@@ -78,6 +78,16 @@ fn an_export_is_read_back_the_same_and_has_no_control_character() {
 }
 
 #[test]
+fn the_empty_key_of_an_export_is_read_back() {
+    let pairs: Vec<_> =
+        awkward_pairs().into_iter().map(|pair| StoredPair { key: "".into(), ..pair }).collect();
+    for format in [Format::Jsonl, Format::Csv] {
+        let rows = read(&export(format, &pairs)).expect("it is an export");
+        assert!(rows.iter().map(|row| &row.pair).eq(&pairs), "{format:?}");
+    }
+}
+
+#[test]
 fn no_spreadsheet_finds_a_formula_in_an_export() {
     let file = export(Format::Csv, &awkward_pairs());
     for delimiter in *b",;\t" {

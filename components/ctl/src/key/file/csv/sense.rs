@@ -51,7 +51,7 @@ impl CsvReader {
         let [key, _, expiry, encoding] = cells else { return false };
         self.header.is_export
             && self.header.terminator == "\n"
-            && !key.is_empty()
+            && (!key.is_empty() || encoding.text == "escaped")
             && !key.text.starts_with(['-', '='])
             && (expiry.text.is_empty() || expiry.text.ends_with('Z'))
             && ["", "escaped"].contains(&&*encoding.text)

@@ -25,7 +25,9 @@ pub(crate) fn write(sink: &mut impl Write, has_header: bool, pairs: &[StoredPair
     }
     for pair in pairs {
         let expiry = expiry_text(pair).unwrap_or_default();
-        if let (Some(key), Some(value)) = (plain(&pair.key), plain(&pair.value)) {
+        if let (Some(key), Some(value)) = (plain(&pair.key), plain(&pair.value))
+            && !key.is_empty()
+        {
             row([key, value, &expiry, ""])?;
         } else {
             let [key, value] = [&pair.key, &pair.value].map(|bytes| defused(&KeyFormat::Text.show(bytes)));
