@@ -11,6 +11,9 @@ const GROUP: usize = 8;
 /// The byte after a full group.
 const FULL: u8 = 0xff;
 
+/// The encoding of the empty key. It cannot end a range or a region: decoded, it would mean "no bound".
+pub const EMPTY_KEY: &[u8] = b"\0\0\0\0\0\0\0\0\xf7";
+
 /// Encodes a key: groups of eight bytes, padded with zeros, each followed by 255 minus the length of its padding. The
 /// encoded keys have the order of the keys, and no encoded key is the beginning of another.
 #[must_use]

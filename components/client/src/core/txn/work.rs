@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use types::{
-    KeyRange,
+    KeyRange, memcomparable,
     txn::{
         CheckSecondaries, Commit, LockKeys, LockScan, Mutation, Prewrite, Resolve, Rollback, Targets,
         TxnCommand, TxnQuery, TxnScan, Unlock,
@@ -49,7 +49,7 @@ impl TxnWork {
             } else {
                 Position::At(range.start_key.clone())
             };
-            (!range.is_empty()).then_some(position)
+            (!range.is_empty() && range.end_key != memcomparable::EMPTY_KEY).then_some(position)
         };
         match self {
             TxnWork::Write(command) => {

@@ -211,12 +211,14 @@ pub(crate) fn check_count(count: u64, count_max: u64, plural: &str) -> Result<()
 pub(crate) fn check_boundaries(keys: &[Bytes], key_mode: KeyMode) -> Result<()> {
     let is_boundary = |key: &&Bytes| match key_mode {
         KeyMode::Raw => true,
-        KeyMode::Txn | KeyMode::Keyspaces => memcomparable::decode_key(key).is_some(),
+        KeyMode::Txn | KeyMode::Keyspaces => {
+            **key != memcomparable::EMPTY_KEY && memcomparable::decode_key(key).is_some()
+        }
     };
     match keys.iter().find(|key| !is_boundary(key)) {
         None => Ok(()),
         Some(key) => Err(Error::Invalid(format!(
-            "key \"{}\" cannot be a boundary: in this cluster boundaries are keys in memcomparable form",
+            "key \"{}\" cannot be a boundary: in this cluster boundaries are keys in memcomparable form, except the empty one",
             key.escape_ascii()
         ))),
     }

@@ -66,7 +66,9 @@ impl LedSplit {
 pub(super) fn settle_keys(keys: &[Bytes], key_mode: KeyMode, region: &Region) -> Vec<Bytes> {
     let settle = |key: &Bytes| match key_mode {
         KeyMode::Raw => Some(key.clone()),
-        KeyMode::Txn | KeyMode::Keyspaces => memcomparable::round_down(key),
+        KeyMode::Txn | KeyMode::Keyspaces => {
+            memcomparable::round_down(key).filter(|key| *key != memcomparable::EMPTY_KEY)
+        }
     };
     let is_inside = |key: &Bytes| key > &region.range.start_key && region.range.contains_key(key);
     let mut keys: Vec<Bytes> = keys.iter().filter_map(settle).filter(is_inside).collect();
