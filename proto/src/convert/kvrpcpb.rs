@@ -161,11 +161,17 @@ impl TryFrom<wire::RawBatchScanRequest> for Query {
 
     fn try_from(request: wire::RawBatchScanRequest) -> Result<Query> {
         check_column_family(request.cf)?;
-        let scans = request.ranges.into_iter().map(|range| Scan {
-            range: ascending(range.start_key, range.end_key, request.reverse),
-            limit: request.each_limit,
-            is_key_only: request.key_only,
-            is_reverse: request.reverse,
+        let scans = request.ranges.iter().enumerate().map(|(at, own)| {
+            let up_to = |end_key: &Bytes| ascending(own.start_key.clone(), end_key.clone(), request.reverse);
+            // As in TiKV, a range without an end stops where the next one begins.
+            let next = request.ranges.get(at + 1).filter(|_| own.end_key.is_empty());
+            let shortened = next.map(|next| up_to(&next.start_key)).filter(|range| !range.is_empty());
+            Scan {
+                range: shortened.unwrap_or_else(|| up_to(&own.end_key)),
+                limit: request.each_limit,
+                is_key_only: request.key_only,
+                is_reverse: request.reverse,
+            }
         });
         Ok(Query::BatchScan { scans: scans.collect() })
     }
@@ -305,6 +311,20 @@ mod tests {
         assert_eq!(Query::try_from(one), Ok(Query::Scan(expected.clone())));
         let many = wire::RawBatchScanRequest { ranges, each_limit: 9, reverse: true, ..Default::default() };
         assert_eq!(Query::try_from(many), Ok(Query::BatchScan { scans: vec![expected] }));
+    }
+
+    #[test]
+    fn an_open_range_of_a_batch_scan_ends_where_the_next_begins() {
+        for (reverse, expected) in
+            [(false, [("c", "m"), ("m", ""), ("a", "")]), (true, [("", "c"), ("a", "m"), ("", "a")])]
+        {
+            let ranges =
+                ["c", "m", "a"].map(|key| wire::KeyRange { start_key: key.into(), end_key: Bytes::new() });
+            let request = wire::RawBatchScanRequest { ranges: ranges.into(), reverse, ..Default::default() };
+            let Ok(Query::BatchScan { scans }) = Query::try_from(request) else { panic!("another query") };
+            let ranges: Vec<_> = scans.into_iter().map(|scan| scan.range).collect();
+            assert_eq!(ranges, expected.map(|(start, end)| KeyRange::new(start, end)));
+        }
     }
 
     #[test]
