@@ -39,7 +39,7 @@ impl PlacementClient for Inbox {
 
     fn ask_timestamp(&self, _: store::Responder<u64>) {}
 
-    fn report_wait(&self, _: types::txn::Wait, _: Option<store::Responder<bool>>) {}
+    fn report_wait(&self, _: types::txn::KeyWait, _: Option<store::Responder<types::txn::WaitVerdict>>) {}
 
     fn receive(&self, from: StoreId, message: PlacementMessage) {
         self.0.lock().push((from, message.id));

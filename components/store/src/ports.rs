@@ -1,7 +1,10 @@
 //! The ports of the store beside engines and clocks.
 
 use bytes::Bytes;
-use types::{Digest, Epoch, LeaderReport, RegionId, StoreId, Term, txn::Wait};
+use types::{
+    Digest, Epoch, LeaderReport, RegionId, StoreId, Term,
+    txn::{KeyWait, WaitVerdict},
+};
 
 use crate::{
     message::{Lane, PlacementMessage, StoreMessage},
@@ -40,7 +43,7 @@ pub trait PlacementClient: Send + Sync {
     fn ask_timestamp(&self, responder: Responder<u64>);
 
     /// Reports a wait for a lock. The responder learns whether it is a deadlock. Without one, the wait has ended.
-    fn report_wait(&self, wait: Wait, responder: Option<Responder<bool>>);
+    fn report_wait(&self, wait: KeyWait, responder: Option<Responder<WaitVerdict>>);
 
     /// Takes a message of placement's protocol from another store.
     fn receive(&self, from: StoreId, message: PlacementMessage);

@@ -71,6 +71,8 @@ pub enum Feature {
     RangeRequests,
     /// The flag in store heartbeats with which a store that is out of disk space refuses entries.
     EntryRefusals,
+    /// The keys in the reports of waits for locks, and the chain of waits in the answer about a deadlock.
+    WaitChains,
     /// The empty raw key. Older binaries refuse a backup that has it.
     EmptyKey,
     /// The write conflict of a forced lock that has met a newer commit, and takes no lock.
@@ -122,6 +124,7 @@ impl Feature {
             Feature::EntryRefusals
             | Feature::BackupKeyspaces
             | Feature::RestoreSafePoints
+            | Feature::WaitChains
             | Feature::EmptyKey
             | Feature::ForcedConflicts
             | Feature::LinkReports

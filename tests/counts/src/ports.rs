@@ -20,7 +20,7 @@ use store::{
 use transport::MemoryLane;
 use types::{
     Digest, Instant, StoreId, Term, WallTime,
-    txn::{Timestamp, Wait},
+    txn::{KeyWait, Timestamp, WaitVerdict},
 };
 
 const WALL_START_MS: u64 = 1_800_000_000_000;
@@ -71,7 +71,7 @@ impl PlacementClient for World {
     fn on_placement_leader(&self, _: Option<StoreId>, _: Option<Term>) {}
     fn split_wanted(&self, _: OversizedRegion) {}
     fn report_digest(&self, _: Digest) {}
-    fn report_wait(&self, _: Wait, _: Option<Responder<bool>>) {}
+    fn report_wait(&self, _: KeyWait, _: Option<Responder<WaitVerdict>>) {}
     fn receive(&self, _: StoreId, _: PlacementMessage) {}
 }
 

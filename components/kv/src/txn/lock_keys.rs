@@ -32,7 +32,12 @@ pub(super) fn lock(request: &LockKeys, version: ClusterVersion, rows: &mut Rows<
     let (mut locks, mut values, mut value_bytes) = (BTreeMap::new(), Vec::new(), 0);
     let (mut passed_ts, mut lock_bytes) = (Timestamp::ZERO, 0);
     let outcome = |result, conflict_ts| {
-        TxnOutcome::Locking(Locking { result, is_forced: request.is_forced, conflict_ts })
+        TxnOutcome::Locking(Locking {
+            result,
+            is_forced: request.is_forced,
+            conflict_ts,
+            wait_chain: Vec::new(),
+        })
     };
     for mutation in &request.mutations {
         let Planned { lock, is_changed, value } = match plan(request, mutation, version, rows)? {

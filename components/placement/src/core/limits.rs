@@ -366,6 +366,12 @@ pub const WAIT_LIFE: Duration = Duration::from_secs(2);
 /// The most waits that the placement leader knows. It finds no deadlock among further ones, which then end by their timeouts.
 pub const WAITS_MAX: usize = 65_536;
 
+/// The bytes of those waits' keys. A further wait still counts, but is missing from the chain of its deadlock.
+pub const WAIT_KEYS_BYTES_MAX: usize = 8 << 20;
+
+/// The most waits in the chain of a deadlock. With the longest keys its answer stays below 1 MiB.
+pub const WAIT_CHAIN_MAX: usize = 64;
+
 /// Regions of one store that are compared for one move. More would not find a better one.
 pub const MOVE_CANDIDATES_MAX: usize = 256;
 

@@ -14,7 +14,8 @@ use store::{
 };
 use types::{
     Balance, ClusterSettings, ClusterVersion, DamagedPeer, Digest, Instant, KeyMode, Region, RegionId,
-    StoreId, StoreLoad, StoreRecord, Term, txn::Wait,
+    StoreId, StoreLoad, StoreRecord, Term,
+    txn::{KeyWait, WaitVerdict},
 };
 
 pub use self::leader::LeaderMail;
@@ -433,10 +434,16 @@ impl PlacementClient for Client {
         self.request(AllocateTimestamps { count: 1 }, Responder::new(answer));
     }
 
-    fn report_wait(&self, Wait { waiter, holder }: Wait, responder: Option<store::Responder<bool>>) {
-        let request = ReportWait { waiter, holder, is_over: responder.is_none() };
-        let answer = move |result: Result<bool, Error>| {
-            responder.into_iter().for_each(|responder| responder.reply(Ok(result == Ok(true))));
+    fn report_wait(
+        &self,
+        KeyWait { waiter, holder, key }: KeyWait,
+        responder: Option<store::Responder<WaitVerdict>>,
+    ) {
+        let request = ReportWait { waiter, holder, key, is_over: responder.is_none() };
+        let answer = move |result: Result<WaitVerdict, Error>| {
+            if let Some(responder) = responder {
+                responder.reply(Ok(result.unwrap_or_default()));
+            }
         };
         self.request(request, Responder::new(answer));
     }

@@ -17,12 +17,13 @@ use bytes::Bytes;
 use kv::txn::find_holder;
 use telemetry::names;
 use types::{
-    Command, Instant, RegionId,
-    txn::{KeyError, LockKeys, Locking, Timestamp, TxnCommand, TxnOutcome, Wait},
+    Command, Feature, Instant, RegionId,
+    txn::{KeyError, KeyWait, LockKeys, Locking, Timestamp, TxnCommand, TxnOutcome, Wait, WaitVerdict},
 };
 
 use super::Parts;
 use crate::{
+    error::Result,
     limits::{CONFLICTS_KEPT_MAX, LOCK_WAIT_MAX, PLACE_KEPT_FOR},
     mail::{ApplyMail, RaftMail},
     request::{Admitted, Proposal, Responder},
@@ -119,8 +120,12 @@ impl Waits {
         );
         if reported.is_some() {
             let mailbox = Arc::clone(&parts.router.apply[parts.router.apply_at(region_id)]);
-            let on_answer = move |is_deadlock| {
-                mailbox.send_all((is_deadlock == Ok(true)).then(|| ApplyMail::Deadlock(Box::new(place))))
+            let key =
+                if parts.version.get().has(Feature::WaitChains) { place.1.clone() } else { Bytes::new() };
+            let wait = KeyWait { waiter: start_ts, holder: wait.holder, key };
+            let on_answer = move |verdict: Result<WaitVerdict>| {
+                let deadlock = verdict.ok().filter(|verdict| verdict.is_deadlock);
+                mailbox.send_all(deadlock.map(|verdict| ApplyMail::Deadlock(Box::new(place), verdict.chain)))
             };
             parts.placement.report_wait(wait, Some(Responder::new(on_answer)));
         }
@@ -157,7 +162,7 @@ impl Waits {
         self.check_invariants(now);
     }
 
-    pub(crate) fn on_deadlock(&mut self, place: &Place, parts: &Parts) {
+    pub(crate) fn on_deadlock(&mut self, place: &Place, wait_chain: Vec<KeyWait>, parts: &Parts) {
         if let Some((_, Waiter { mut admitted, reported })) = self.remove(place, parts) {
             metrics::counter!(names::TXN_DEADLOCKS).increment(1);
             let holder = reported.expect("placement answers only for a wait that it knows").holder;
@@ -169,6 +174,7 @@ impl Waits {
                 result,
                 is_forced,
                 conflict_ts: Timestamp::ZERO,
+                wait_chain,
             })
             .into()));
         }
@@ -229,7 +235,9 @@ impl Waits {
         parts.txns.waits.lock().remove(place);
         match &waiter {
             Some(waiter) => {
-                waiter.reported.into_iter().for_each(|wait| parts.placement.report_wait(wait, None))
+                if let Some(Wait { waiter, holder }) = waiter.reported {
+                    parts.placement.report_wait(KeyWait { waiter, holder, key: Bytes::new() }, None);
+                }
             }
             None => drop(self.kept.remove(&(place.0, place.2, place.1.clone()))),
         }

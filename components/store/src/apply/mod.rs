@@ -155,7 +155,7 @@ impl ApplyWorker {
                 self.lock_waits.add(self.now, key, admitted, &self.parts);
                 self.lock_waits.wake(self.now, region_id, &self.parts);
             }
-            ApplyMail::Deadlock(place) => self.lock_waits.on_deadlock(&place, &self.parts),
+            ApplyMail::Deadlock(place, chain) => self.lock_waits.on_deadlock(&place, chain, &self.parts),
             ApplyMail::Await { region_id, index, read } => match self.regions.get_mut(&region_id) {
                 Some(applier) => {
                     if read.proof == ReadProof::Applied {

@@ -1,7 +1,7 @@
 //! The mail of an apply worker.
 
 use bytes::Bytes;
-use types::{Entry, Index, LogPosition, Outcome, RegionId, Term, WallTime};
+use types::{Entry, Index, LogPosition, Outcome, RegionId, Term, WallTime, txn::KeyWait};
 
 use super::operation::{Effect, RemovedPeer};
 use crate::{
@@ -32,7 +32,7 @@ pub(crate) enum ApplyMail {
     /// A request for locks queues behind an older transaction that waits for this key.
     Queue(Box<(Bytes, Admitted)>),
     /// Placement has found that a request's wait for a lock is a deadlock.
-    Deadlock(Box<Place>),
+    Deadlock(Box<Place>, Vec<KeyWait>),
     /// The worker hands the read back to a read worker once the region has applied `index`. A read whose client has
     /// named the index is refused after a while: the index may never come.
     Await { region_id: RegionId, index: Index, read: Box<ConfirmedRead> },

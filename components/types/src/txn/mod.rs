@@ -69,6 +69,22 @@ pub struct Wait {
     pub holder: Timestamp,
 }
 
+/// A [`Wait`] with the key of its lock.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct KeyWait {
+    pub waiter: Timestamp,
+    pub holder: Timestamp,
+    pub key: Bytes,
+}
+
+/// The answer of placement to the report of a wait.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct WaitVerdict {
+    pub is_deadlock: bool,
+    /// The waits of the cycle whose keys are known: first that of the holder, and last the reported one.
+    pub chain: Vec<KeyWait>,
+}
+
 impl Timestamp {
     pub const ZERO: Timestamp = Timestamp(0);
 

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::{Assertion, Lock, Timestamp, TxnCommand};
+use super::{Assertion, KeyWait, Lock, Timestamp, TxnCommand};
 
 /// The result of a [`TxnCommand`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -38,6 +38,8 @@ pub struct Locking {
     pub is_forced: bool,
     /// The commit timestamp of a version that only a forced lock has passed, or zero.
     pub conflict_ts: Timestamp,
+    /// The [chain](super::WaitVerdict::chain) of a deadlock.
+    pub wait_chain: Vec<KeyWait>,
 }
 
 /// The state of a transaction, as its primary shows it.
@@ -143,10 +145,12 @@ impl TxnOutcome {
         };
         match self {
             TxnOutcome::Refused(errors) => errors.iter().map(of_error).sum(),
-            TxnOutcome::Locking(locking) => locking
-                .result
-                .as_ref()
-                .map_or_else(of_error, |values| values.iter().flatten().map(Bytes::len).sum()),
+            TxnOutcome::Locking(Locking { result: Ok(values), .. }) => {
+                values.iter().flatten().map(Bytes::len).sum()
+            }
+            TxnOutcome::Locking(Locking { result: Err(error), wait_chain, .. }) => {
+                of_error(error) + wait_chain.iter().map(|wait| wait.key.len()).sum::<usize>()
+            }
             TxnOutcome::Secondaries { locks, .. } => locks.iter().map(of_lock).sum(),
             TxnOutcome::Status(Status::Locked { lock, .. }) => of_lock(lock),
             TxnOutcome::Done
@@ -160,7 +164,10 @@ impl TxnOutcome {
     pub fn change_keys(&mut self, on_key: &impl Fn(&mut Bytes)) {
         match self {
             TxnOutcome::Refused(errors) => errors.iter_mut().for_each(|error| error.change_keys(on_key)),
-            TxnOutcome::Locking(Locking { result: Err(error), .. }) => error.change_keys(on_key),
+            TxnOutcome::Locking(Locking { result: Err(error), wait_chain, .. }) => {
+                error.change_keys(on_key);
+                wait_chain.iter_mut().for_each(|wait| on_key(&mut wait.key));
+            }
             TxnOutcome::Status(Status::Locked { lock, .. }) => lock.change_keys(on_key),
             TxnOutcome::Secondaries { locks, .. } => {
                 locks.iter_mut().for_each(|lock| lock.change_keys(on_key))

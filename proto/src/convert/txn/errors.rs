@@ -80,7 +80,8 @@ impl From<KeyError> for wire::KeyError {
                     Some(wire::PrimaryMismatch { lock_info: Some(Box::new((*lock).into())) });
             }
             KeyError::Deadlock { key, holder } => {
-                wire.deadlock = Some(wire::Deadlock { lock_ts: holder.0, lock_key: key })
+                wire.deadlock =
+                    Some(wire::Deadlock { lock_ts: holder.0, lock_key: key, ..Default::default() })
             }
             KeyError::Abort(text) => wire.abort = text,
         }

@@ -1,5 +1,6 @@
 //! The messages of transactions: their form in a log, and in the public protocol, for both servers and clients.
 
+mod deadlocks;
 mod errors;
 mod log;
 mod replies;

@@ -53,7 +53,8 @@ pub fn decode_txn_response(response: Cmd) -> Result<Decoded> {
         DeleteRange(it), (!it.error.is_empty()).then(|| super::abort(it.error.clone())) => done;
         PessimisticLock(it), it.errors => {
             let values = it.values.into_iter().zip(it.not_founds).map(|(value, is_absent)| (!is_absent).then_some(value));
-            Decoded::Outcome(TxnOutcome::Locking(Locking { result: Ok(values.collect()), is_forced: false, conflict_ts: Timestamp::ZERO }))
+            let (result, wait_chain) = (Ok(values.collect()), Vec::new());
+            Decoded::Outcome(TxnOutcome::Locking(Locking { result, is_forced: false, conflict_ts: Timestamp::ZERO, wait_chain }))
         };
         TxnHeartBeat(it), it.error.map(unbox) => Decoded::Outcome(TxnOutcome::Ttl(it.lock_ttl));
         CheckTxnStatus(it), it.error.map(unbox) => {

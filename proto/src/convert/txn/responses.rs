@@ -6,6 +6,7 @@ use types::{
     txn::{KeyError, KeyState, Lock, Locking, Status, Timestamp, TxnAnswer, TxnOutcome},
 };
 
+use super::deadlocks::add_chain;
 use crate::{
     convert::{Error, Field, Result},
     kvrpcpb::{self as wire, Action, PessimisticLockKeyResultType as ResultType},
@@ -115,7 +116,9 @@ fn locked(lock: Box<Lock>) -> Option<Box<wire::KeyError>> {
     Some(Box::new(KeyError::Locked(lock).into()))
 }
 
-fn lock_response(Locking { result, is_forced, conflict_ts }: Locking) -> wire::PessimisticLockResponse {
+fn lock_response(
+    Locking { result, is_forced, conflict_ts, wait_chain }: Locking,
+) -> wire::PessimisticLockResponse {
     let mut response = wire::PessimisticLockResponse::default();
     let key_result = |kind: ResultType, value: Option<Bytes>| wire::PessimisticLockKeyResult {
         r#type: kind.into(),
@@ -138,7 +141,11 @@ fn lock_response(Locking { result, is_forced, conflict_ts }: Locking) -> wire::P
             response.values = values.into_iter().map(Option::unwrap_or_default).collect();
         }
         Err(error) => {
-            response.errors = vec![error.into()];
+            let mut error = wire::KeyError::from(error);
+            if let Some(deadlock) = &mut error.deadlock {
+                add_chain(deadlock, wait_chain);
+            }
+            response.errors = vec![error];
             response.results.extend(is_forced.then(|| key_result(ResultType::LockResultFailed, None)));
         }
     }

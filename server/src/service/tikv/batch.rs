@@ -21,7 +21,6 @@ use metrics::{Counter, Gauge, counter, gauge};
 use net::Arrivals;
 use proto::{
     batch::{Answers, Dropped, Head, Requests},
-    key_codec::decode_outcome,
     kvrpcpb::{GetHealthFeedbackResponse, HealthFeedback},
     tikvpb::{
         BatchCommandsEmptyRequest, BatchCommandsEmptyResponse, BatchCommandsResponse,
@@ -42,7 +41,9 @@ use crate::{
     service::{
         limits::{ANSWERS_PER_BATCH_MAX, EMPTY_DELAY_MAX, NO_ROOM_RETRY_AFTER, REQUESTS_PER_TURN},
         tikv::{
-            calls::{Read, Response, Write, answer_bytes, answered, no_room, wants_token, written},
+            calls::{
+                Read, Response, Write, answer_bytes, answered, for_client, no_room, wants_token, written,
+            },
             gate::Gate,
             region_error::Refusal,
             sink::{Batch, Sink},
@@ -309,6 +310,7 @@ impl BatchStream {
         {
             Ok((context, request)) => {
                 let (sink, region_id) = (Arc::clone(&self.sink), context.region_id);
+                let limited = self.caller.is_limited().then(|| Arc::clone(&self.caller));
                 let failure_of = self.gate.failure_of(&request.command);
                 let arrived = work.arrived;
                 let answer = move |sink: Arc<Sink>, result: store::Result<_>, token: Option<Token>| {
@@ -318,7 +320,9 @@ impl BatchStream {
                     let bytes = result.as_ref().map_or(0, Outcome::shown_bytes);
                     let result = result
                         .inspect(|_| W::METHOD.record(arrived))
-                        .map(decode_outcome)
+                        .map(|outcome| {
+                            for_client(outcome, limited.as_deref().map(Caller::ranges).unwrap_or_default())
+                        })
                         .map_err(|error| Refusal::of(error, region_id));
                     sink.push_or(id, bytes, Some(wrap(written::<W>(result, sign(token)))), || {
                         Some(wrap(W::Response::refused(Refusal::of(no_room(), region_id))))

@@ -1,8 +1,8 @@
 //! The data requests, as the handlers see them: each has a context, becomes a command or a query, and can be refused.
 
 use bytes::Bytes;
-use proto::{convert, kvrpcpb as wire};
-use types::{Answer, Command, Outcome, Query, Token};
+use proto::{convert, key_codec::decode_outcome, kvrpcpb as wire};
+use types::{Answer, Command, KeyRange, Outcome, Query, Token, txn::TxnOutcome};
 
 use crate::{
     service::{limits::NO_ROOM_RETRY_AFTER, tikv::region_error::Refusal},
@@ -181,6 +181,19 @@ pub(crate) fn wants_token(context: Option<&wire::Context>) -> bool {
     context.is_some_and(|context| context.sheaf_token.is_some())
 }
 
+/// Returns an outcome as its client sees it. `own` has the keys that the client may use, and is empty if it may use all.
+pub(crate) fn for_client(outcome: Outcome, own: &[KeyRange]) -> Outcome {
+    let mut outcome = decode_outcome(outcome);
+    // The other transactions of a deadlock may have wider rights.
+    if let Outcome::Txn(outcome) = &mut outcome
+        && let TxnOutcome::Locking(locking) = &mut **outcome
+        && !own.is_empty()
+    {
+        locking.wait_chain.retain(|wait| own.iter().any(|range| range.contains_key(&wait.key)));
+    }
+    outcome
+}
+
 /// Returns the response to a write.
 pub(crate) fn written<W: Write>(result: Result<Outcome, Refusal>, token: Option<Token>) -> W::Response {
     respond(result, token)
@@ -221,5 +234,35 @@ pub(crate) fn answer_bytes(answer: &Answer) -> usize {
         }
         Answer::Txn(answer) => answer.size_bytes(),
         Answer::Ttl(_) | Answer::Checksum { .. } => 0,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use types::{
+        memcomparable::encode_key,
+        txn::{KeyError, KeyWait, Locking, Timestamp},
+    };
+
+    use super::*;
+
+    #[test]
+    fn a_deadlock_shows_a_client_only_the_keys_that_it_may_use() {
+        let wait = |key: &str| KeyWait {
+            waiter: Timestamp(1),
+            holder: Timestamp(1),
+            key: encode_key(key.as_bytes()),
+        };
+        let outcome = Outcome::from(TxnOutcome::Locking(Locking {
+            result: Err(KeyError::Deadlock { key: encode_key(b"shop/a"), holder: Timestamp(1) }),
+            is_forced: false,
+            conflict_ts: Timestamp::ZERO,
+            wait_chain: vec![wait("tax/a"), wait("shop/a")],
+        }));
+        for (own, shows_all) in [(vec![], true), (vec![KeyRange::with_prefix(b"shop/")], false)] {
+            let response =
+                written::<wire::PessimisticLockRequest>(Ok(for_client(outcome.clone(), &own)), None);
+            assert_eq!(format!("{response:?}").contains("tax/a"), shows_all);
+        }
     }
 }

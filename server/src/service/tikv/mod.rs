@@ -14,7 +14,7 @@ mod split;
 use std::{sync::Arc, time::Instant};
 
 use metrics::counter;
-use proto::{key_codec::decode_outcome, kvrpcpb as wire, tikvpb};
+use proto::{kvrpcpb as wire, tikvpb};
 use store::{Account, Proposal, ReadRequest, Responder};
 use telemetry::names;
 use tokio::sync::oneshot;
@@ -23,7 +23,7 @@ use types::{Answer, Query, Token};
 
 use self::{
     batch::BatchStream,
-    calls::{Read, Response as _, Write, answer_bytes, answered, no_room, wants_token, written},
+    calls::{Read, Response as _, Write, answer_bytes, answered, for_client, no_room, wants_token, written},
     client_kind::ClientKind,
     gate::Gate,
     region_error::Refusal,
@@ -94,7 +94,7 @@ impl Tikv {
         failure_of(&result).map_or(Ok(()), Err)?;
         let result = result
             .inspect(|_| W::METHOD.record(arrived))
-            .map(decode_outcome)
+            .map(|outcome| for_client(outcome, caller.ranges()))
             .map_err(|error| Refusal::of(error, region_id));
         Ok(Response::new(written::<W>(result, sign(token))))
     }

@@ -139,7 +139,7 @@ calls! {
         CancelOperation(CancelOperation) => (),
         ListOperations(ListOperations) => Vec<OperationStatus>,
         MoveSafePoints(MoveSafePoints) => SafePoints,
-        ReportWait(ReportWait) => bool,
+        ReportWait(ReportWait) => txn::WaitVerdict,
         VerifyRegion(VerifyRegion) => Verification,
     }
 }
@@ -381,11 +381,13 @@ pub struct MoveSafePoints {
     pub service_life: Duration,
 }
 
-/// Reports the beginning or the end of a wait for a lock. The answer is true if the wait would be a deadlock.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// Reports the beginning or the end of a wait for a lock.
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReportWait {
     pub waiter: txn::Timestamp,
     pub holder: txn::Timestamp,
+    /// Empty at the end of a wait, and below cluster version 4.
+    pub key: Bytes,
     pub is_over: bool,
 }
 

@@ -51,7 +51,7 @@ proto::messages! {
         version_life as version_life_millis, voter_count, balance_by, scrub_every as scrub_every_millis,
     }
     MoveSafePoints => wire::MoveSafePoints { txn, gc, service, service_ts, service_life as service_life_millis }
-    ReportWait => wire::ReportWait { waiter, holder, is_over }
+    ReportWait => wire::ReportWait { waiter, holder, key, is_over }
     StoreReport => wire::StoreReport {
         record as store if has_id, number, follows, is_full, has_more, load as stats, leads, leads_no_longer,
         siblings, orphan_peers, used_regions as used_region_ids, traffic, damaged_peers, digests,
@@ -158,7 +158,7 @@ placement_leader_calls! {
     CancelOperation as CancelOperation => CancelOperationResponse {},
     ListOperations as ListOperations => ListOperationsResponse { operations },
     MoveSafePoints as MoveSafePoints,
-    ReportWait as ReportWait => ReportWaitResponse { is_deadlock },
+    ReportWait as ReportWait,
     VerifyRegion as VerifyRegion,
     GetRestores as GetRestores,
     PinRegions as PinRegions => PinRegionsResponse {},

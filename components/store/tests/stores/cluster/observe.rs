@@ -42,7 +42,7 @@ impl PlacementClient for Placement {
         self.timestamp_questions.lock().expect("no test panics here").push(responder);
     }
 
-    fn report_wait(&self, _: types::txn::Wait, _: Option<store::Responder<bool>>) {}
+    fn report_wait(&self, _: types::txn::KeyWait, _: Option<store::Responder<types::txn::WaitVerdict>>) {}
 
     fn receive(&self, _: StoreId, _: PlacementMessage) {}
 }
