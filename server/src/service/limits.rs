@@ -75,6 +75,9 @@ pub(crate) const FENCES_MAX: usize = 512;
 /// The bytes of their keys. More would overflow the queue of a narrow link, which then drops heartbeats.
 pub(crate) const FENCES_BYTES_MAX: usize = 16 << 10;
 
+/// The time between the health feedbacks that a busy stream of client-go gets without asking, as in TiKV.
+pub(crate) const FEEDBACK_INTERVAL: Duration = Duration::from_secs(1);
+
 /// The time after which a store begins no further fences, and reports its progress. The command asks again for the keys that are left.
 pub(crate) const FENCE_REPORT_INTERVAL: Duration = Duration::from_secs(10);
 

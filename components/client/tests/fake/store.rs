@@ -203,6 +203,7 @@ unused! {
     kv_check_secondary_locks(CheckSecondaryLocksRequest) -> CheckSecondaryLocksResponse;
     unsafe_destroy_range(UnsafeDestroyRangeRequest) -> UnsafeDestroyRangeResponse;
     get_store_safe_ts(StoreSafeTsRequest) -> StoreSafeTsResponse;
+    get_health_feedback(GetHealthFeedbackRequest) -> GetHealthFeedbackResponse;
 }
 
 fn check_stop(state: &mut State) -> Result<(), Status> {

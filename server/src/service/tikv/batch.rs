@@ -21,7 +21,6 @@ use metrics::{Counter, Gauge, counter, gauge};
 use net::Arrivals;
 use proto::{
     batch::{Answers, Dropped, Head, Requests},
-    kvrpcpb::{GetHealthFeedbackResponse, HealthFeedback},
     tikvpb::{
         BatchCommandsEmptyRequest, BatchCommandsEmptyResponse, BatchCommandsResponse,
         batch_commands_request::request::Cmd as RequestCmd,
@@ -44,6 +43,7 @@ use crate::{
             calls::{
                 Read, Response, Write, answer_bytes, answered, for_client, no_room, wants_token, written,
             },
+            feedback::{self, Feedback},
             gate::Gate,
             region_error::Refusal,
             sink::{Batch, Sink},
@@ -73,6 +73,7 @@ pub(crate) struct BatchStream {
     turn_count: usize,
     /// There are answers, and one turn of the runtime has passed in which others could join them.
     has_yielded: bool,
+    feedback: Feedback,
     metrics: StreamMetrics,
 }
 
@@ -146,6 +147,7 @@ impl BatchStream {
             refusals: None,
             turn_count: 0,
             has_yielded: false,
+            feedback: Feedback::new(gate.client),
             metrics,
         }
     }
@@ -276,15 +278,6 @@ impl BatchStream {
         R::refused(self.gate.refusal(refusal))
     }
 
-    fn answer_health(&self, id: u64) {
-        let store_id = self.store.ident().store_id.0;
-        let response = GetHealthFeedbackResponse {
-            health_feedback: Some(HealthFeedback { store_id, ..HealthFeedback::default() }),
-            ..GetHealthFeedbackResponse::default()
-        };
-        self.sink.push(id, Some(Reply::GetHealthFeedback(response)));
-    }
-
     /// Answers a command that only tests the connection, after the delay that it asks for.
     fn answer_empty(&self, id: u64, request: &BatchCommandsEmptyRequest) {
         let response = Reply::Empty(BatchCommandsEmptyResponse { test_id: request.test_id });
@@ -385,8 +378,13 @@ impl BatchStream {
         }
         if let Poll::Ready(Batch { request_ids, responses }) = self.sink.poll_take(context) {
             self.has_yielded = false;
-            let message =
-                BatchCommandsResponse { responses, request_ids, ..BatchCommandsResponse::default() };
+            let health_feedback = self.feedback.beside(&responses, &self.store);
+            let message = BatchCommandsResponse {
+                responses,
+                request_ids,
+                health_feedback,
+                ..BatchCommandsResponse::default()
+            };
             return Poll::Ready(Some(Ok(Answers::Each(message))));
         }
         if let Some(status) = self.sink.take_failure() {
@@ -420,7 +418,9 @@ macro_rules! commands {
             fn on_request(&self, id: u64, cmd: Option<RequestCmd>, work: &mut Work) {
                 match cmd {
                     $($(Some(RequestCmd::$arm(request)) => self.$kind(id, request, Reply::$arm, work),)?)*
-                    Some(RequestCmd::GetHealthFeedback(_)) => self.answer_health(id),
+                    Some(RequestCmd::GetHealthFeedback(_)) => {
+                        self.sink.push(id, Some(Reply::GetHealthFeedback(feedback::response(&self.store))));
+                    }
                     Some(RequestCmd::Empty(request)) => self.answer_empty(id, &request),
                     None => self.sink.push(id, None),
                 }

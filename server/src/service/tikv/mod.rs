@@ -4,6 +4,7 @@ pub(super) mod batch;
 pub(super) mod calls;
 pub(super) mod client_kind;
 mod destroy;
+mod feedback;
 pub(super) mod gate;
 mod guards;
 pub(super) mod region_error;
@@ -227,6 +228,14 @@ macro_rules! unary {
                 _: Request<wire::StoreSafeTsRequest>,
             ) -> Reply<wire::StoreSafeTsResponse> {
                 Ok(Response::new(wire::StoreSafeTsResponse::default()))
+            }
+
+            async fn get_health_feedback(
+                &self,
+                request: Request<wire::GetHealthFeedbackRequest>,
+            ) -> Reply<wire::GetHealthFeedbackResponse> {
+                let (running, _) = self.running(request.metadata())?;
+                Ok(Response::new(feedback::response(&running.store)))
             }
 
             $(
