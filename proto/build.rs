@@ -8,7 +8,7 @@ use heck::{ToSnakeCase, ToUpperCamelCase};
 use prost_build::{Config, Service, ServiceGenerator};
 use protox::prost_reflect::{DescriptorPool, FieldDescriptor, Kind, MessageDescriptor, prost::Message as _};
 
-const FILES: [&str; 21] = [
+const FILES: [&str; 22] = [
     "vocabulary.proto",
     "raft.proto",
     "command.proto",
@@ -24,6 +24,7 @@ const FILES: [&str; 21] = [
     "tikv/locks.proto",
     "tikv/kvrpcpb.proto",
     "tikv/txn.proto",
+    "tikv/unsupported.proto",
     "tikv/tikvpb.proto",
     "tikv/pdpb.proto",
     "tikv/keyspacepb.proto",

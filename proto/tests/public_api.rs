@@ -241,9 +241,9 @@ fn region_errors() {
 fn a_batch_keeps_the_place_of_commands_that_are_not_known() {
     use tikvpb::batch_commands_request::request::Cmd;
     let get = bytes(13, bytes(2, "k"));
-    let coprocessor = bytes(22, bytes(3, "plan"));
+    let unknown = bytes(27, bytes(3, "plan"));
     let empty = bytes(255, [number(1, 6), number(2, 7)].concat());
-    let requests = [bytes(1, get), bytes(1, coprocessor), bytes(1, []), bytes(1, empty)].concat();
+    let requests = [bytes(1, get), bytes(1, unknown), bytes(1, []), bytes(1, empty)].concat();
     let batch = [requests, bytes(2, [1, 2, 3, 4])].concat();
     let batch = tikvpb::BatchCommandsRequest::decode(Bytes::from(batch)).unwrap();
     assert_eq!(batch.request_ids, [1, 2, 3, 4]);

@@ -31,7 +31,7 @@ const RECOVERY: &str = "/sheaf.admin.v1.Recovery/";
 /// Services with methods. `*` stands for any end of a name.
 const RULES: &[(&str, &[&str], Rule)] = &[
     (TIKV, &["BatchCommands"], CLEAN),
-    (TIKV, &["GetHealthFeedback"], USE),
+    (TIKV, &["GetHealthFeedback", "Coprocessor", "BroadcastTxnStatus", "MvccGet*", "GetLockWaitInfo"], USE),
     (TIKV, &["Raw*", "Kv*", "KVPessimisticRollback", "GetStoreSafeTS"], USE),
     (TIKV, &["UnsafeDestroyRange"], Rule::Change(&[Client, Operator])),
     (TIKV, &["SplitRegion"], OPERATE),

@@ -118,8 +118,8 @@ async fn an_unknown_command_gets_its_own_answer() -> Result<()> {
     };
     let known =
         batch_request::Request { cmd: Some(batch_request::request::Cmd::RawPut(known)) }.encode_to_vec();
-    // `Coprocessor` (field 22) and an unused number, with contents that no other command could parse.
-    let unknown = [&b"\xb2\x01\x04\xff\xff\xff\xff"[..], &b"\xc2\x3e\x00"[..]];
+    // Two unused numbers, with contents that no other command could parse.
+    let unknown = [&b"\xda\x01\x04\xff\xff\xff\xff"[..], &b"\xc2\x3e\x00"[..]];
     let mut batch = Vec::new();
     for request in [unknown[0], &known, unknown[1]] {
         prost::encoding::bytes::encode(1, &request.to_vec(), &mut batch);

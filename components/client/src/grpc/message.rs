@@ -271,6 +271,15 @@ pub(super) fn decode(response: Option<ResponseCmd>) -> CallResult {
         | ResponseCmd::CheckSecondaryLocks(_) => txn_reply(response),
         ResponseCmd::Get(_)
         | ResponseCmd::Cleanup(_)
+        | ResponseCmd::Import(_)
+        | ResponseCmd::Gc(_)
+        | ResponseCmd::Coprocessor(_)
+        | ResponseCmd::RawCoprocessor(_)
+        | ResponseCmd::FlashbackToVersion(_)
+        | ResponseCmd::PrepareFlashbackToVersion(_)
+        | ResponseCmd::Flush(_)
+        | ResponseCmd::BufferBatchGet(_)
+        | ResponseCmd::BroadcastTxnStatus(_)
         | ResponseCmd::GetHealthFeedback(_)
         | ResponseCmd::Empty(_) => {
             // Some stores answer like this to a request that they cannot parse. In any case they did not carry it out.

@@ -204,6 +204,18 @@ unused! {
     unsafe_destroy_range(UnsafeDestroyRangeRequest) -> UnsafeDestroyRangeResponse;
     get_store_safe_ts(StoreSafeTsRequest) -> StoreSafeTsResponse;
     get_health_feedback(GetHealthFeedbackRequest) -> GetHealthFeedbackResponse;
+    kv_import(ImportRequest) -> ImportResponse;
+    kv_gc(GcRequest) -> GcResponse;
+    coprocessor(CoprocessorRequest) -> CoprocessorResponse;
+    raw_coprocessor(RawCoprocessorRequest) -> RawCoprocessorResponse;
+    kv_flashback_to_version(FlashbackToVersionRequest) -> FlashbackToVersionResponse;
+    kv_prepare_flashback_to_version(PrepareFlashbackToVersionRequest) -> PrepareFlashbackToVersionResponse;
+    kv_flush(FlushRequest) -> FlushResponse;
+    kv_buffer_batch_get(BufferBatchGetRequest) -> BufferBatchGetResponse;
+    broadcast_txn_status(BroadcastTxnStatusRequest) -> BroadcastTxnStatusResponse;
+    mvcc_get_by_key(MvccGetByKeyRequest) -> MvccGetByKeyResponse;
+    mvcc_get_by_start_ts(MvccGetByStartTsRequest) -> MvccGetByStartTsResponse;
+    get_lock_wait_info(GetLockWaitInfoRequest) -> GetLockWaitInfoResponse;
 }
 
 fn check_stop(state: &mut State) -> Result<(), Status> {
@@ -353,7 +365,18 @@ fn step(state: &mut State, id: StoreId, cmd: Cmd) -> Step {
                 |r: &wire::RawDeleteRangeRequest| { r.start_key.clone() }
             )
         }
-        Cmd::RawBatchScan(_) | Cmd::GetHealthFeedback(_) | Cmd::Empty(_) => Step::Silence,
+        Cmd::Import(_)
+        | Cmd::Gc(_)
+        | Cmd::Coprocessor(_)
+        | Cmd::RawCoprocessor(_)
+        | Cmd::FlashbackToVersion(_)
+        | Cmd::PrepareFlashbackToVersion(_)
+        | Cmd::Flush(_)
+        | Cmd::BufferBatchGet(_)
+        | Cmd::BroadcastTxnStatus(_)
+        | Cmd::RawBatchScan(_)
+        | Cmd::GetHealthFeedback(_)
+        | Cmd::Empty(_) => Step::Silence,
         Cmd::Get(_)
         | Cmd::Scan(_)
         | Cmd::Prewrite(_)

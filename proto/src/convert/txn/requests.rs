@@ -224,6 +224,7 @@ fn read_at(context: Option<wire::Context>, version: u64, wants_commit_ts: bool) 
 
 fn prewrite_of(request: wire::PrewriteRequest) -> Result<Prewrite> {
     const NAME: &str = "PrewriteRequest";
+    require(request.txn_file_chunks.is_empty(), NAME, "file-based transactions are not supported")?;
     let is_asserting = request.assertion_level() != wire::AssertionLevel::Off;
     let mut mutations = mutations_of(request.mutations, is_asserting)?;
     if request.for_update_ts != 0 {
@@ -333,6 +334,8 @@ fn lock_request(request: LockKeys) -> wire::PessimisticLockRequest {
 fn mutations_of(mutations: Vec<wire::Mutation>, is_asserting: bool) -> Result<Vec<Mutation>> {
     let convert = |mutation: wire::Mutation| {
         let assertion = if is_asserting { assertion_of(mutation.assertion()) } else { Assertion::None };
+        let is_shared = matches!(mutation.op(), wire::Op::SharedLock | wire::Op::SharedPessimisticLock);
+        require(!is_shared, "Mutation", "shared locks are not supported")?;
         let kind = find(&OPS, mutation.op, "op")?;
         Ok(Mutation { kind, key: mutation.key, value: mutation.value, assertion, ..Mutation::default() })
     };

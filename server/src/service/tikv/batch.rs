@@ -1,7 +1,7 @@
 //! `BatchCommands`, by which nearly every request comes. The requests of one message go to the store in one call, and
 //! answers that arrive while a message is being sent go into the next one.
 //!
-//! Each request has its own answer. A malformed one gets an error. One of a kind that this version does not know gets an answer
+//! Each request has its own answer. A malformed or [`unsupported`] one gets an error. One of an unknown kind gets an answer
 //! without a command, which clients report as "unknown command response" for this request alone.
 //!
 //! If the first request of a message finds its region overloaded, the stream refuses all requests of the same method
@@ -47,6 +47,7 @@ use crate::{
             gate::Gate,
             region_error::Refusal,
             sink::{Batch, Sink},
+            unsupported,
         },
     },
     state::{Phase, State},
@@ -422,6 +423,7 @@ macro_rules! commands {
                         self.sink.push(id, Some(Reply::GetHealthFeedback(feedback::response(&self.store))));
                     }
                     Some(RequestCmd::Empty(request)) => self.answer_empty(id, &request),
+                    Some(other) => self.sink.push(id, unsupported::reply(&other)),
                     None => self.sink.push(id, None),
                 }
             }
@@ -432,7 +434,7 @@ macro_rules! commands {
                         work.count(stringify!($method));
                         self.sink.push(id, Some(Reply::$arm(self.refuse_dropped(dropped))));
                     })?)*
-                    blank @ (Some(RequestCmd::GetHealthFeedback(_) | RequestCmd::Empty(_)) | None) => self.on_request(id, blank, work),
+                    blank @ (Some(_) | None) => self.on_request(id, blank, work),
                 }
             }
 
@@ -445,7 +447,7 @@ macro_rules! commands {
                             self.refuse_all(head, batch, error, stringify!($method), Reply::$arm);
                         }
                     })?)*
-                    Some(RequestCmd::GetHealthFeedback(_) | RequestCmd::Empty(_)) | None => {}
+                    Some(_) | None => {}
                 }
             }
         }

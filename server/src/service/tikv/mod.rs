@@ -11,9 +11,11 @@ pub(super) mod region_error;
 pub(super) mod scan;
 mod sink;
 mod split;
+mod unsupported;
 
 use std::{sync::Arc, time::Instant};
 
+use futures::future::BoxFuture;
 use metrics::counter;
 use proto::{kvrpcpb as wire, tikvpb};
 use store::{Account, Proposal, ReadRequest, Responder};
@@ -177,6 +179,19 @@ fn memory_of<T>(request: &Request<T>) -> Arc<ConnectionMemory> {
     Arc::clone(memory.expect("the listener adds it to every request"))
 }
 
+/// Declares the handlers of [`unsupported`] methods in the form that `async_trait` makes, which does not look into macros.
+macro_rules! refusing {
+    ($($method:ident: $request:ident $(in $arm:ident)? => $response:ident $error:tt)*) => {$(
+        fn $method<'own, 'call>(&'own self, _: Request<wire::$request>) -> BoxFuture<'call, Reply<wire::$response>>
+        where
+            'own: 'call,
+            Self: 'call,
+        {
+            Box::pin(std::future::ready(Ok(Response::new(unsupported::$method()))))
+        }
+    )*};
+}
+
 macro_rules! unary {
     ($($method:ident: $kind:ident $request:ident => $response:ident, $text:ident $(, in $arm:ident)?;)*) => {
         #[tonic::async_trait]
@@ -207,7 +222,7 @@ macro_rules! unary {
                 let (request, _) = audited(request, |call| {
                     format!("region {}", call.context.as_ref().map_or(0, |context| context.region_id))
                 });
-                split_for_client(running, gate, request).await.map(Response::new)
+                Ok(Response::new(split_for_client(running, gate, request).await))
             }
 
             async fn unsafe_destroy_range(
@@ -237,6 +252,8 @@ macro_rules! unary {
                 let (running, _) = self.running(request.metadata())?;
                 Ok(Response::new(feedback::response(&running.store)))
             }
+
+            unsupported::methods!(refusing);
 
             $(
                 async fn $method(

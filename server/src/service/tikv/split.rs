@@ -6,7 +6,6 @@ use bytes::Bytes;
 use placement::{Error, SplitRequest};
 use proto::{errorpb, kvrpcpb};
 use store::Error as StoreError;
-use tonic::Status;
 use types::{KeyMode, Region, RegionId, memcomparable};
 
 use super::{gate::Gate, region_error::Refusal};
@@ -17,22 +16,22 @@ pub(crate) async fn split_for_client(
     running: &Running,
     gate: Gate,
     mut request: kvrpcpb::SplitRegionRequest,
-) -> Result<kvrpcpb::SplitRegionResponse, Status> {
+) -> kvrpcpb::SplitRegionResponse {
     let refused = |refusal: Refusal| kvrpcpb::SplitRegionResponse {
         region_error: Some(gate.refusal(refusal).into_region_error()),
         ..kvrpcpb::SplitRegionResponse::default()
     };
     let context = match gate.context(request.context.take()) {
         Ok(context) => context,
-        Err(refusal) => return Ok(refused(refusal)),
+        Err(refusal) => return refused(refusal),
     };
     if gate.key_mode == KeyMode::Raw && !request.is_raw_kv {
-        return Err(Status::invalid_argument("the keys of this cluster are raw: say so with is_raw_kv"));
+        return refused(Refusal::text("the keys of this cluster are raw: say so with is_raw_kv"));
     }
     let own = running.ident.store_id;
     if let Some(peer) = context.peer.filter(|peer| peer.store_id != own) {
         let error = StoreError::StoreNotMatch { requested: peer.store_id, actual: own };
-        return Ok(refused(Refusal::of(error, context.region_id)));
+        return refused(Refusal::of(error, context.region_id));
     }
     if request.split_keys.is_empty() {
         request.split_keys.push(request.split_key);
@@ -45,10 +44,10 @@ pub(crate) async fn split_for_client(
     keys.sort_unstable();
     keys.dedup();
     let request = SplitRequest { epoch: Some(context.epoch), ..SplitRequest::new(context.region_id, keys) };
-    Ok(match running.call(request).await {
+    match running.call(request).await {
         Ok(split) => response_of(split.regions),
         Err(error) => refused(refusal_of(running, error, context.region_id)),
-    })
+    }
 }
 
 fn response_of(mut regions: Vec<Region>) -> kvrpcpb::SplitRegionResponse {
@@ -75,9 +74,9 @@ fn refusal_of(running: &Running, error: Error, region_id: RegionId) -> Refusal {
             let reason = "too many splits are running";
             Refusal::of(StoreError::Busy { reason, retry_after: Duration::from_millis(50) }, region_id)
         }
+        Error::Invalid(_) => Refusal::text(message),
         Error::NotLeader { .. }
         | Error::Unavailable { .. }
-        | Error::Invalid(_)
         | Error::StoreNotFound(_)
         | Error::StoreRemoved(_)
         | Error::Changing { .. }
