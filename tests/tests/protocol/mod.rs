@@ -1,6 +1,7 @@
 //! The rules of TiKV's protocol and of gRPC on which stock clients rely, call by call. The clients themselves run in
 //! [`crate::clients`].
 
+mod answers;
 mod calls;
 mod large;
 mod scans;
