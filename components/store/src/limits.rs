@@ -473,10 +473,14 @@ pub(crate) const SESSION_COPY_BYTES: usize = 1 << 20;
 /// has it after the next message of its leader. Otherwise the client should ask another one soon.
 pub(crate) const TOKEN_WAIT_MAX: Duration = Duration::from_millis(100);
 
-/// The interval at which an apply worker looks for reads that have waited for [`TOKEN_WAIT_MAX`].
+/// The interval at which an apply worker looks for reads that have waited for [`TOKEN_WAIT_MAX`] or [`BARRIER_WAIT_MAX`].
 pub(crate) const TOKEN_LOOK_INTERVAL: Duration = Duration::from_millis(25);
 
-/// Reads of one region that may wait for a read index. Beyond it the answer is `ReadIndexNotReady`.
+/// The time for which a follower lets a transactional read wait for its barrier and the barrier's index. That covers a commit on
+/// a slow disk, and leaves the client time to ask the leader.
+pub(crate) const BARRIER_WAIT_MAX: Duration = Duration::from_secs(1);
+
+/// Reads that may wait for the read index of one region, for one entry, or for the barriers of one read worker.
 pub(crate) const WAITING_READS_MAX: usize = 65_536;
 
 /// Reads that a worker begins in one round: a few milliseconds, if they are single gets.

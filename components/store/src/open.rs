@@ -298,7 +298,7 @@ fn make_actors(
         actors.push(Box::new(Actor::new(format!("apply-{at}"), Arc::clone(mailbox), worker)));
     }
     for (at, mailbox) in router.read.iter().enumerate() {
-        let worker = ReadWorker::new(at, shared);
+        let worker = ReadWorker::new(at, shared, Arc::clone(transport));
         actors.push(Box::new(Actor::new(format!("read-{at}"), Arc::clone(mailbox), worker)));
     }
     let log_writer = LogWriter::new(shared, Arc::clone(transport));

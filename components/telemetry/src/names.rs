@@ -71,6 +71,8 @@ metrics! {
     READ_BATCHES = "sheaf_read_batches_total", Counter, [], "Rounds of the read workers.";
     READ_LEASE = "sheaf_read_lease_total", Counter, [], "Reads answered under a lease.";
     READ_INDEX = "sheaf_read_index_total", Counter, [], "Reads answered after a majority confirmed the read index.";
+    READ_FOLLOWER = "sheaf_read_follower_total", Counter, [], "Transactional reads that a follower answered, after a read barrier at its leader.";
+    READ_BARRIERS = "sheaf_read_barriers_total", Counter, [], "Read barriers that a leader confirmed. Each covers one or more transactional reads of a follower.";
     READ_APPLIED = "sheaf_read_applied_total", Counter, [], "Reads that a replica answered without its leader, because it had applied the state that the client named.";
 
     READ_CACHE_HITS = "sheaf_read_cache_hits_total", Counter, [], "Reads that were first attempted from memory, without disk I/O.";

@@ -198,6 +198,7 @@ mod tests {
             | StoreMessage::Sleep(_)
             | StoreMessage::Probe(_)
             | StoreMessage::DeadRows(_)
+            | StoreMessage::Barrier(_)
             | StoreMessage::Support(_)) => {
                 panic!("unexpected {other:?}")
             }

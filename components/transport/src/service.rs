@@ -293,6 +293,7 @@ fn is_of(message: &StoreMessage, run: Run) -> bool {
         }
         StoreMessage::Sleep(_)
         | StoreMessage::Support(_)
+        | StoreMessage::Barrier(_)
         | StoreMessage::Raft(_)
         | StoreMessage::Snapshot(_)
         | StoreMessage::Membership(_)

@@ -83,6 +83,8 @@ pub enum Feature {
     DeadRowReports,
     /// The stores that a region with pinned replicas had before it got more.
     PinnedStores,
+    /// The read barriers with which followers serve transactional reads.
+    FollowerReads,
     /// The settings in the surveys of a recovery, and the order that gives every survivor the newest ones.
     RecoveredSettings,
     /// The store from which a replica has got its last snapshot, in its apply state and in its digests.
@@ -130,6 +132,7 @@ impl Feature {
             | Feature::LinkReports
             | Feature::DeadRowReports
             | Feature::PinnedStores
+            | Feature::FollowerReads
             | Feature::RecoveredSettings
             | Feature::SnapshotSources
             | Feature::DisputeRows => ClusterVersion(4),

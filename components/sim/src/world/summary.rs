@@ -26,6 +26,7 @@ impl fmt::Display for Summary<'_> {
                 StoreMessage::Snapshot(message) => snapshot(f, message)?,
                 StoreMessage::Membership(message) => write!(f, "{message:?}")?,
                 StoreMessage::DeadRows(rows) => write!(f, "{rows:?}")?,
+                StoreMessage::Barrier(message) => write!(f, "{message:?}")?,
                 StoreMessage::Support(message) => write!(f, "support {message:?}")?,
                 StoreMessage::Probe(probe) => write!(f, "probe of lane {}", probe.lane.name())?,
                 StoreMessage::Sleep(message) => write!(f, "sleep {message:?}")?,
@@ -106,7 +107,10 @@ pub(super) fn size_bytes(message: &StoreMessage) -> usize {
 pub(super) fn region_item_count(message: &StoreMessage) -> usize {
     match message {
         StoreMessage::Raft(envelope) => usize::from(envelope.region_id != RegionId::PLACEMENT),
-        StoreMessage::Snapshot(_) | StoreMessage::Membership(_) | StoreMessage::DeadRows(_) => 1,
+        StoreMessage::Snapshot(_)
+        | StoreMessage::Membership(_)
+        | StoreMessage::DeadRows(_)
+        | StoreMessage::Barrier(_) => 1,
         StoreMessage::Support(SupportMessage::Release(_, followers)) => followers.len(),
         StoreMessage::Sleep(SleepMessage::Offer { offers, .. } | SleepMessage::Agreed { offers, .. }) => {
             offers.len()

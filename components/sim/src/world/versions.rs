@@ -87,6 +87,9 @@ impl World {
             if matches!(message, StoreMessage::DeadRows(_)) {
                 self.highest_sent = self.highest_sent.max(Some((Feature::DeadRowReports.since(), from)));
             }
+            if matches!(message, StoreMessage::Barrier(_)) {
+                self.highest_sent = self.highest_sent.max(Some((Feature::FollowerReads.since(), from)));
+            }
             // Decoding is slow, and shows nothing new once the highest version is in use.
             if self.highest_sent.is_none_or(|(version, _)| version < ClusterVersion::LATEST)
                 && let StoreMessage::Raft(envelope) = message

@@ -29,9 +29,8 @@ use crate::{
     directory::RegionDirectory,
     disk::codec::{self, ApplyState, RegionRow, digest_of},
     error::{Error, Result, from_kv},
-    limits::TOKEN_WAIT_MAX,
     mail::{CommittedEntries, InFlight, ReachedCommand},
-    request::read::{ConfirmedRead, ReadProof},
+    request::read::ConfirmedRead,
     size::{Expiring, SizeEstimate},
     view::RegionView,
 };
@@ -408,11 +407,11 @@ impl Applier {
         ready.into_iter().flat_map(BTreeMap::into_values).flatten()
     }
 
-    /// Takes the reads that have waited for too long for the index that their client has named.
+    /// Takes the reads that have waited for too long for the index of a token or a barrier.
     pub(super) fn take_late_reads(&mut self, now: Instant) -> Vec<ConfirmedRead> {
         let Some(waiting) = &mut self.waiting else { return Vec::new() };
         let is_late = |read: &mut ConfirmedRead| {
-            read.proof == ReadProof::Applied && now.since(read.arrived) >= TOKEN_WAIT_MAX
+            read.proof.wait_max().is_some_and(|wait_max| now.since(read.arrived) >= wait_max)
         };
         let late = waiting.reads.values_mut().flat_map(|reads| reads.extract_if(.., is_late)).collect();
         waiting.reads.retain(|_, reads| !reads.is_empty());
@@ -420,10 +419,10 @@ impl Applier {
         late
     }
 
-    /// Returns whether a read waits for an index that its client has named.
+    /// Returns whether a read waits for the index of a token or a barrier.
     pub(super) fn has_token_reads(&self) -> bool {
         let reads = self.waiting.iter().flat_map(|waiting| waiting.reads.values().flatten());
-        reads.into_iter().any(|read| read.proof == ReadProof::Applied)
+        reads.into_iter().any(|read| read.proof.wait_max().is_some())
     }
 
     fn drop_empty(&mut self) {

@@ -39,7 +39,6 @@ use crate::{
     load::Loads,
     mail::{AppliedNotice, ApplyMail, CommittedEntries, OperationMail, RaftMail},
     ports::PlacementClient,
-    request::read::ReadProof,
     router::Router,
     shared::{Shared, parts},
     stages::Stages,
@@ -158,7 +157,7 @@ impl ApplyWorker {
             ApplyMail::Deadlock(place, chain) => self.lock_waits.on_deadlock(&place, chain, &self.parts),
             ApplyMail::Await { region_id, index, read } => match self.regions.get_mut(&region_id) {
                 Some(applier) => {
-                    if read.proof == ReadProof::Applied {
+                    if read.proof.wait_max().is_some() {
                         self.token_waits.note(region_id, self.now);
                     }
                     applier.wait(index, *read, &mut self.effects);

@@ -1,4 +1,5 @@
-//! The end of waits for an index that a client has named: it may be of another cluster, or of the future.
+//! The end of waits for an index that may never come. A client's token may be of another cluster, or of the future. A leader
+//! confirms a barrier also for a follower that gets no entries.
 
 use std::collections::BTreeSet;
 
@@ -7,7 +8,7 @@ use types::{Instant, RegionId};
 use super::ApplyWorker;
 use crate::{error::Error, limits::TOKEN_LOOK_INTERVAL};
 
-/// The regions in which reads wait for an index that a client has named.
+/// The regions in which reads wait for such an index.
 #[derive(Default)]
 pub(super) struct TokenWaits {
     regions: BTreeSet<RegionId>,

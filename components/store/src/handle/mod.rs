@@ -191,6 +191,7 @@ impl Store {
                 && part.allows(message)
                 && message.envelope_mut().is_some_and(|envelope| self.take_in(envelope))
         };
+        let mut barriers = Vec::new();
         for message in messages.extract_if(.., |message| !is_for_peer(message)) {
             if message.sender().is_some_and(|sender| sender != from) {
                 metrics::counter!(telemetry::names::RAFT_MESSAGES_REFUSED, "reason" => "sender").increment(1);
@@ -218,11 +219,13 @@ impl Store {
                 }
                 StoreMessage::DeadRows(rows) => router.collector.send(CollectorMail::Passed(rows)),
                 StoreMessage::Probe(probe) => router.liveness.send(LivenessMail::Probe { from, probe }),
+                StoreMessage::Barrier(message) => barriers.push(message),
                 StoreMessage::Support(message) => router.send_support(from, message),
                 StoreMessage::Sleep(message) => router.send_sleep(from, message),
                 StoreMessage::Placement(message) => self.inner.placement.receive(from, message),
             }
         }
+        self.receive_barriers(from, barriers);
         // The ledger does not count spare capacity, so little of it may wait in a mailbox.
         if messages.len() < messages.capacity() / 4 {
             messages.shrink_to_fit();

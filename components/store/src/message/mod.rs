@@ -2,6 +2,7 @@
 //!
 //! This room is vocabulary: it knows no actor. [`crate::mail`] has the messages within a store.
 
+mod barrier;
 mod dead_rows;
 mod link;
 pub(crate) mod sleep;
@@ -14,6 +15,7 @@ use types::{
 };
 
 pub use self::{
+    barrier::{BarrierId, BarrierMessage, BarrierRequest, BarrierResponse},
     dead_rows::{DeadKind, DeadRows},
     link::{Lane, LinkReport, Probe},
     sleep::{Section, SleepDigest, SleepMessage, SleepOffer, Sleeper, SleeperList},
@@ -42,6 +44,8 @@ pub enum StoreMessage {
     Probe(Probe),
     /// From a follower that serves scans to the leader, which alone can clear the rows away.
     DeadRows(DeadRows),
+    /// Lets a follower serve transactional reads.
+    Barrier(BarrierMessage),
 }
 
 /// A Raft message with its address.
@@ -174,6 +178,7 @@ impl StoreMessage {
             | StoreMessage::Support(_)
             | StoreMessage::Probe(_)
             | StoreMessage::DeadRows(_)
+            | StoreMessage::Barrier(_)
             | StoreMessage::Placement(_) => None,
         }
     }

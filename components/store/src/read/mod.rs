@@ -12,6 +12,7 @@
 //!
 //! A read may name the state that its answer must include ([`types::Token`]), or bound the age of the answer. A replica
 //! that has that state answers from its engine, and asks no other store: [`replica`].
+//! A transactional read on a follower always involves the leader: [`follower`].
 //!
 //! # Reads that take long
 //!
@@ -23,6 +24,7 @@
 
 mod damage;
 mod dead_rows;
+mod follower;
 mod long;
 mod replica;
 mod round_snapshot;
@@ -37,10 +39,15 @@ use kv::{
 };
 use metrics::{Counter, counter};
 use telemetry::names;
-use types::{Index, Instant, Region, Token};
+use types::{Answer, Feature, Index, Instant, Region, Token, txn::TxnAnswer};
 
 pub(crate) use self::long::DiskReader;
-use self::{dead_rows::report_dead_rows, replica::find_own_route, round_snapshot::RoundSnapshot};
+use self::{
+    dead_rows::report_dead_rows,
+    follower::{Barriers, Target, find_follower_route},
+    replica::find_own_route,
+    round_snapshot::RoundSnapshot,
+};
 use crate::{
     admission::{
         policy::awaited_until,
@@ -59,10 +66,11 @@ use crate::{
     },
     load::{Loads, Tally},
     mail::{ApplyMail, LongRead, RaftMail},
+    ports::Transport,
     request::{
         PendingRead, ReadRequest, RequestContext,
         check::{check_peer, check_term_and_epoch, no_peer},
-        read::{ConfirmedRead, ReadMail, ReadProof},
+        read::{ConfirmedRead, ReadMail, ReadProof, is_barrier},
     },
     router::Router,
     shared::{Shared, parts},
@@ -89,6 +97,7 @@ pub(crate) struct ReadWorker {
     parts: Parts,
     ident: StoreIdent,
     queue: ReadQueue,
+    barriers: Barriers,
     /// Reads of the round whose data is applied. They share one engine snapshot.
     ready: Vec<Ready>,
     /// Reads of the round that go to disk readers.
@@ -104,6 +113,8 @@ struct Counters {
     lease: Counter,
     read_index: Counter,
     applied: Counter,
+    follower: Counter,
+    barriers: Counter,
 }
 
 /// A read whose data is applied.
@@ -123,6 +134,8 @@ enum Route {
     Behind(Index, ReadProof),
     /// A quorum has to confirm the read.
     ReadIndex,
+    /// The leader has to confirm a barrier for the read's timestamp.
+    Barrier(Target),
 }
 
 impl Worker for ReadWorker {
@@ -134,11 +147,19 @@ impl Worker for ReadWorker {
             match mail {
                 ReadMail::Read { reads, arrived } => self.queue.push(reads, arrived),
                 ReadMail::Applied(reads) => self.queue.push_confirmed(reads),
+                ReadMail::AnswerBarrier(to, response) => self.barriers.answer(to, response),
+                ReadMail::BarriersAnswered(responses) => {
+                    for response in responses {
+                        self.queue.push_confirmed(self.barriers.on_response(response, &self.parts));
+                    }
+                }
             }
         }
         self.queue.expire(now.monotonic);
-        // 2. Route reads: under the lease, behind an index, or through a quorum.
+        self.barriers.expire(now.monotonic, &self.parts);
+        // 2. Route reads: under the lease, behind an index, through a quorum, or through a barrier at the leader.
         self.take_batch(now);
+        self.barriers.send(now.monotonic);
         let is_overloaded = self.queue.judge_overload(now.monotonic);
         self.parts.router.is_read_overloaded[self.at].store(is_overloaded, Ordering::Relaxed);
         // 3. Answer what memory can answer at once, and pass the rest on.
@@ -152,12 +173,12 @@ impl Worker for ReadWorker {
     }
 
     fn deadline(&self) -> Option<Instant> {
-        (!self.queue.is_empty()).then_some(Instant::ZERO)
+        if self.queue.is_empty() { self.barriers.deadline() } else { Some(Instant::ZERO) }
     }
 }
 
 impl ReadWorker {
-    pub(crate) fn new(at: usize, shared: &Shared) -> ReadWorker {
+    pub(crate) fn new(at: usize, shared: &Shared, transport: Arc<dyn Transport>) -> ReadWorker {
         let (queue, long) = (ReadQueue::default(), Vec::new());
         let counters = Counters {
             hits: counter!(names::READ_CACHE_HITS),
@@ -165,12 +186,15 @@ impl ReadWorker {
             lease: counter!(names::READ_LEASE),
             read_index: counter!(names::READ_INDEX),
             applied: counter!(names::READ_APPLIED),
+            follower: counter!(names::READ_FOLLOWER),
+            barriers: counter!(names::READ_BARRIERS),
         };
         ReadWorker {
             at,
             parts: Parts::of(shared),
             ident: shared.ident,
             queue,
+            barriers: Barriers::new(shared.run(), transport),
             ready: Vec::new(),
             long,
             counters,
@@ -206,6 +230,13 @@ impl ReadWorker {
                 (proven, state.applied, state.commit_index)
             });
             match proven {
+                // The follower counts the reads and their load.
+                Ok(Some(region)) if is_barrier(&ready.read.request.query) => {
+                    self.counters.barriers.increment(1);
+                    let token = round.token(&region, applied, commit_index);
+                    let nothing = Answer::Txn(TxnAnswer::Locks(Vec::new()));
+                    ready.read.request.responder.reply_with(Ok(nothing), token);
+                }
                 Ok(Some(region)) => {
                     self.counters.of(ready.read.proof).increment(1);
                     let token = round.token(&region, applied, commit_index);
@@ -268,12 +299,21 @@ impl ReadWorker {
         }
     }
 
-    fn route(&mut self, now: Now, read: PendingRead) {
-        if read.request.query.txn().is_none() {
-            self.route_by_view(now, read);
-        } else if let Some(read) = self.parts.txns.max_ts.pass(read) {
+    fn route(&mut self, now: Now, mut read: PendingRead) {
+        if read.request.query.txn().is_none() || self.may_use_barrier(&read.request.context) {
+            return self.route_by_view(now, read);
+        }
+        // The read raises only this store's `max_ts`, so it must fail if the peer is a follower, or becomes one.
+        read.request.context.replica_read = None;
+        if let Some(read) = self.parts.txns.max_ts.pass(read) {
             self.route_by_view(now, read);
         }
+    }
+
+    fn may_use_barrier(&self, context: &RequestContext) -> bool {
+        context.replica_read.is_some()
+            && self.parts.version.get().has(Feature::FollowerReads)
+            && self.parts.views.find(context.region_id).is_some_and(|view| !view.is_leader())
     }
 
     fn route_by_view(&mut self, now: Now, read: PendingRead) {
@@ -291,9 +331,13 @@ impl ReadWorker {
         };
         let route = view.update(|state| {
             check_peer(store_id, state.peer, &read.request.context)?;
-            let route = find_route(state, &read.request.context, now, &self.parts.health)?;
+            let route = match needs_barrier(&read.request) {
+                true => find_follower_route(state, &read.request.context)?,
+                false => find_route(state, &read.request.context, now, &self.parts.health)?,
+            };
             state.was_read |= route.needs_lease();
-            state.has_replica_readers |= read.request.context.replica_read.is_some();
+            state.has_replica_readers |=
+                read.request.context.replica_read.is_some() || is_barrier(&read.request.query);
             Ok(route)
         });
         let route = match route {
@@ -314,6 +358,7 @@ impl ReadWorker {
                 self.parts.router.send_apply(region_id, ApplyMail::Await { region_id, index, read });
             }
             Route::ReadIndex => self.request_read_index(read),
+            Route::Barrier(target) => self.barriers.push(target, read),
         }
     }
 
@@ -334,6 +379,11 @@ impl ReadWorker {
 
     /// Gives a read its time, and lets it wait for the round's engine snapshot.
     fn make_ready(&mut self, now: Now, read: ConfirmedRead, view: Arc<RegionView>) {
+        assert_eq!(
+            needs_barrier(&read.request),
+            read.proof == ReadProof::Barrier,
+            "T28: a follower serves a transaction only behind a barrier"
+        );
         // Values expire by the store's time, whatever its wall clock shows.
         let by_store = self.parts.health.time(now.monotonic);
         let taken = view.update(|state| {
@@ -358,6 +408,11 @@ impl Route {
     fn needs_lease(&self) -> bool {
         matches!(self, Route::Now(ReadProof::Lease(_)) | Route::Behind(_, ReadProof::Lease(_)))
     }
+}
+
+/// Returns whether a routed read is of a transaction, and has not passed this store's `max_ts`.
+fn needs_barrier(request: &ReadRequest) -> bool {
+    request.context.replica_read.is_some() && request.query.txn().is_some()
 }
 
 /// Sends the clients of a peer in quarantine elsewhere.
@@ -426,7 +481,7 @@ fn check_proof(
     let context = RequestContext { term: None, ..read.request.context };
     check_term_and_epoch(state.term, region, &context)?;
     let is_proven = match read.proof {
-        ReadProof::ReadIndex | ReadProof::Applied => true,
+        ReadProof::ReadIndex | ReadProof::Applied | ReadProof::Barrier => true,
         ReadProof::Lease(term) => valid_lease(state, now, health).is_some_and(|lease| lease.term == term),
     };
     Ok(is_proven.then(|| Arc::clone(region)))
@@ -438,6 +493,7 @@ impl Counters {
             ReadProof::Lease(_) => &self.lease,
             ReadProof::ReadIndex => &self.read_index,
             ReadProof::Applied => &self.applied,
+            ReadProof::Barrier => &self.follower,
         }
     }
 }

@@ -5,6 +5,7 @@
 //! | `../handle/txn/admit.rs` | checks requests, and looks up the keys of those that name none |
 //! | `../handle/txn/confirm.rs` | holds requests until placement has confirmed their timestamps |
 //! | `max_ts.rs` | chooses commit timestamps that no read has passed |
+//! | `../handle/txn/barriers.rs` | orders the reads of followers like the leader's own |
 //! | `../apply/lock_waits.rs` | lets requests wait for locks, the oldest first |
 //! | `unfinished.rs` | goes on with steps that take several entries |
 //! | `../job/collector.rs` | removes old versions, and archives deletions |

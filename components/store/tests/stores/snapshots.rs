@@ -347,6 +347,7 @@ fn chunks_and_answers(cluster: &Cluster) -> (BTreeMap<u64, usize>, BTreeMap<u64,
             | StoreMessage::Support(_)
             | StoreMessage::Probe(_)
             | StoreMessage::DeadRows(_)
+            | StoreMessage::Barrier(_)
             | StoreMessage::Placement(_) => {}
         }
     }

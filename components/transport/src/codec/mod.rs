@@ -1,5 +1,6 @@
 //! Conversions of the messages between stores. `proto` converts Raft messages; this module converts the others.
 
+mod barrier;
 mod batch;
 mod dead_rows;
 mod link;
@@ -49,7 +50,7 @@ pub(crate) fn size_of(message: &StoreMessage) -> usize {
                 | MessageBody::ReadIndexResponse { .. } => range,
             }
         }
-        StoreMessage::Heartbeat(_) | StoreMessage::Probe(_) => 0,
+        StoreMessage::Heartbeat(_) | StoreMessage::Probe(_) | StoreMessage::Barrier(_) => 0,
         StoreMessage::Snapshot(SnapshotMessage::Header(header)) => {
             let size_of_split = |split: &SplitTrace| {
                 let ends = split.past_ends.iter().map(|past| past.end_key.len() + ITEM_OVERHEAD_BYTES);
@@ -100,6 +101,7 @@ pub(crate) fn own_size_of(message: &StoreMessage) -> usize {
         | StoreMessage::Support(_)
         | StoreMessage::Probe(_)
         | StoreMessage::DeadRows(_)
+        | StoreMessage::Barrier(_)
         | StoreMessage::Membership(_) => 0,
     };
     size_of(message) - held
@@ -154,6 +156,7 @@ pub(crate) fn encode(message: StoreMessage) -> Result<wire::StoreMessage> {
         StoreMessage::Sleep(message) => sleep::encode(message),
         StoreMessage::Support(message) => support::encode(message),
         StoreMessage::DeadRows(rows) => Body::DeadRows(dead_rows::encode(rows)),
+        StoreMessage::Barrier(message) => barrier::encode(message),
         StoreMessage::Probe(probe) => Body::Probe(link::encode_probe(probe)),
     };
     Ok(wire::StoreMessage { message: Some(body) })
@@ -216,6 +219,8 @@ pub(crate) fn decode(message: wire::StoreMessage) -> Result<StoreMessage> {
             return Err(Error::Inconsistent { message: "RaftBatch", reason: "it is not one message" });
         }
         Body::DeadRows(rows) => StoreMessage::DeadRows(dead_rows::decode(rows)?),
+        Body::BarrierRequest(request) => StoreMessage::Barrier(barrier::decode_request(request)?),
+        Body::BarrierResponse(response) => StoreMessage::Barrier(barrier::decode_response(response)?),
         Body::Probe(probe) => StoreMessage::Probe(link::decode_probe(probe)?),
         Body::SupportAnswer(answer) => support::decode_answer(answer)?,
         Body::SupportQuestion(list) => support::decode_release(ReleaseStep::Asked, list)?,

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use super::{Lock, Timestamp};
 use crate::KeyRange;
 
-/// A question about the versions or the locks of one region. Only its leader answers.
+/// A question about the versions or the locks of one region.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TxnQuery {
     /// The answer has the order of the keys, and leaves out those without a value.

@@ -65,10 +65,8 @@ impl Store {
     }
 
     /// Returns a read that may go to its read worker, likewise.
-    pub(crate) fn admit_txn_read(&self, mut read: ReadRequest) -> Option<ReadRequest> {
+    pub(crate) fn admit_txn_read(&self, read: ReadRequest) -> Option<ReadRequest> {
         let Query::Txn(query) = &read.query else { return Some(read) };
-        // A follower's answer would not raise the leader's `max_ts`.
-        read.context.replica_read = None;
         let (safe_point, latest_ts) = (self.inner.txns.txn_safe_point(), query.latest_ts());
         let too_old =
             Some(query.ts()).filter(|ts| *ts < safe_point && !matches!(**query, TxnQuery::Locks(_)));

@@ -1,6 +1,7 @@
 //! The store's calls for [transactions](crate::txn): safe points, locks and waits.
 
 mod admit;
+mod barriers;
 mod confirm;
 
 use kv::read::Budget;

@@ -258,6 +258,7 @@ impl SyncMarks {
             | StoreMessage::Sleep(_)
             | StoreMessage::Probe(_)
             | StoreMessage::DeadRows(_)
+            | StoreMessage::Barrier(_)
             | StoreMessage::Support(_) => None,
         };
         if let Some(mark) = told.filter(|mark| Some(mark) > self.others.get(&from)) {

@@ -1,6 +1,7 @@
 //! The leader's part of transactions: no version appears below a read, and requests wait for locks.
 
 mod costs;
+mod followers;
 mod restores;
 
 use std::time::Duration;
@@ -178,7 +179,6 @@ fn a_commit_comes_after_every_read_and_scan_of_locks_also_through_sleep() {
     assert_eq!(commit_at_once(&mut cluster, RegionId::FIRST, "a", 100), 101);
     assert_eq!(count(cluster.read(FIRST, locks(Timestamp(200)))), 0);
     assert_eq!(commit_at_once(&mut cluster, RegionId::FIRST, "c", 200), 201);
-    assert!(matches!(cluster.read_replica(SECOND, get("a", 300)), Err(Error::NotLeader { .. })));
 }
 
 #[test]
