@@ -2,6 +2,7 @@
 
 mod commands;
 mod faults;
+mod followers;
 mod guards;
 mod keyspaces;
 mod locks;

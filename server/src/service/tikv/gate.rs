@@ -66,11 +66,18 @@ impl Gate {
 
     fn check_read(
         self,
-        context: Option<kvrpcpb::Context>,
+        mut context: Option<kvrpcpb::Context>,
         query: impl FnOnce() -> Result<Query, String>,
     ) -> Result<(RequestContext, Query), Refusal> {
+        let query = query();
+        // Its timestamp decides what a transaction's stale read returns, so any replica serves it as a replica read.
+        if let Some(context) = &mut context
+            && query.as_ref().is_ok_and(|query| query.txn().is_some())
+        {
+            context.replica_read |= std::mem::take(&mut context.stale_read);
+        }
         let context = self.context(context)?;
-        let query = query().map_err(Refusal::text)?;
+        let query = query.map_err(Refusal::text)?;
         self.check_kind(query.txn().is_some()).map_err(Refusal::text)?;
         let query = encode_query(query, self.key_mode).map_err(Refusal::text)?;
         Ok((self.store_context(&context), query))
@@ -243,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stale_read_is_told_that_there_is_no_data_for_it() {
+    fn a_raw_stale_read_is_told_that_there_is_no_data_for_it() {
         let refusal =
             read(KeyMode::Raw, kvrpcpb::Context { stale_read: true, ..context() }).expect_err("refused");
         assert!(refusal.into_region_error().data_is_not_ready.is_some());

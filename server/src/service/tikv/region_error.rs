@@ -46,11 +46,12 @@ impl Refusal {
         Refusal::Text(text.into())
     }
 
-    /// Refuses a stale read: the store does not know the age of its data.
+    /// Refuses a stale read without a timestamp: the store does not know the age of its data.
     pub(crate) fn data_is_not_ready(region_id: RegionId, peer_id: u64) -> Refusal {
         counter!(names::SERVER_REFUSED, "error" => "data_is_not_ready").increment(1);
         Refusal::Region(Box::new(errorpb::Error {
-            message: "stale reads are not supported: read from the leader, or with replica_read".to_owned(),
+            message: "only transactions have stale reads: read from the leader, or with replica_read"
+                .to_owned(),
             data_is_not_ready: Some(errorpb::DataIsNotReady { region_id: region_id.0, peer_id, safe_ts: 0 }),
             ..errorpb::Error::default()
         }))
