@@ -30,7 +30,10 @@ use types::{
     txn::{Guard, Heartbeat, Prewrite, Targets, Timestamp, TxnAnswer, TxnCommand, TxnOutcome, TxnQuery},
 };
 
-use super::{Shared, bank::RECEIPT};
+use super::{
+    Shared,
+    bank::{RECEIPT, audit},
+};
 use crate::{
     clients::{begins_at, body_of, learn, reply_of},
     driver::keys_of,
@@ -50,6 +53,8 @@ struct Life {
     frozen_until: Cell<Instant>,
     /// True if it sends what Rust's stock client sends.
     is_like_rust: bool,
+    /// The share of its reads that go to a random replica, in thousandths.
+    replica_read_permille: Cell<u64>,
 }
 
 pub(super) struct Heart(AbortHandle);
@@ -69,6 +74,7 @@ impl SimClient {
             alive: Cell::new(Some(alive)),
             frozen_until: Cell::default(),
             is_like_rust: shared.happens(300),
+            replica_read_permille: Cell::new(300),
         };
         (SimClient(Rc::new(life)), death)
     }
@@ -154,8 +160,10 @@ impl SimClient {
         match action {
             Action::Send { part, mut call } => {
                 self.vary(&mut call.work);
-                let follower = self.0.shared.happens(100).then(|| self.0.shared.pick(&call.region.peers));
+                let is_replica_read = self.0.shared.happens(self.0.replica_read_permille.get());
+                let follower = is_replica_read.then(|| self.0.shared.pick(&call.region.peers));
                 let follower = follower.filter(|_| !call.work.is_write());
+                let is_at_follower = follower.is_some_and(|peer| peer.id != call.peer.id);
                 call.peer = follower.unwrap_or(call.peer);
                 let (region, store_id, mut body) =
                     (Arc::clone(&call.region), call.peer.store_id, body_of(call));
@@ -168,6 +176,7 @@ impl SimClient {
                     reply_of(self.call(store_id, body, CALL_TIMEOUT).await);
                 if let Some(ts) = read_ts.filter(|_| result.is_ok()) {
                     self.0.shared.answers.borrow_mut().on_read(&region.range, ts);
+                    self.0.shared.follower_read_count.update(|count| count + u64::from(is_at_follower));
                 }
                 Event::Answer { part, result }
             }
@@ -205,6 +214,14 @@ impl SimClient {
         }
     }
 
+    /// Lets another client read all accounts from a random replica, at a new timestamp.
+    fn spawn_rival_reader(&self) {
+        let shared = Rc::clone(&self.0.shared);
+        let (reader, _) = SimClient::new(&shared, &self.0.cache, u64::MAX);
+        reader.0.replica_read_permille.set(1_000);
+        self.0.shared.spawn(async move { drop(audit(&reader, &shared, None).await) });
+    }
+
     async fn look_up(&self, position: Position) -> Result<(), String> {
         let (key, end) = keys_of(position);
         let mut answer = self.call_placement(FindRegion::ByKey(key).into()).await;
@@ -223,6 +240,13 @@ impl Cluster for SimClient {
             && let TxnCommand::Prewrite(prewrite) = &**command
         {
             self.0.shared.book.borrow_mut().on_prewrite(prewrite);
+            if self.0.shared.has_rival_readers.get() && !self.0.shared.is_stopping.get() {
+                self.spawn_rival_reader();
+                // The read comes before the prewrite, or while that is in flight.
+                if self.0.shared.happens(300) {
+                    self.sleep(Duration::from_millis(30)).await;
+                }
+            }
         }
         let (mut request, mut event) = (Request::new(work, RetryPolicy::default()), Event::Start);
         let (mut under_way, mut actions) = (FuturesUnordered::new(), Vec::new());

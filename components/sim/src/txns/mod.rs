@@ -72,6 +72,8 @@ struct Shared {
     book: RefCell<Book>,
     answers: RefCell<Answers>,
     unanswered_read_count: Cell<u64>,
+    follower_read_count: Cell<u64>,
+    has_rival_readers: Cell<bool>,
     spawned: RefCell<Vec<LocalBoxFuture<'static, ()>>>,
     working_count: Cell<usize>,
     is_stopping: Cell<bool>,
@@ -96,6 +98,8 @@ impl Txns {
             book: RefCell::default(),
             answers: RefCell::default(),
             unanswered_read_count: Cell::new(0),
+            follower_read_count: Cell::new(0),
+            has_rival_readers: Cell::new(false),
             spawned: RefCell::default(),
             working_count: Cell::new(client_count + 1),
             is_stopping: Cell::new(false),
@@ -117,6 +121,11 @@ impl Txns {
         }
     }
 
+    /// Lets a replica read race with every later prewrite. By chance the two seldom meet.
+    pub fn add_rival_readers(&mut self) {
+        self.shared.has_rival_readers.set(true);
+    }
+
     /// Lets the clients begin no further transaction.
     pub fn stop(&mut self) {
         self.shared.is_stopping.set(true);
@@ -131,6 +140,12 @@ impl Txns {
     #[must_use]
     pub fn unanswered_read_count(&self) -> u64 {
         self.shared.unanswered_read_count.get()
+    }
+
+    /// Returns the number of reads that a peer has served which its client took for a follower.
+    #[must_use]
+    pub fn follower_read_count(&self) -> u64 {
+        self.shared.follower_read_count.get()
     }
 
     pub(crate) fn are_possible(world: &World) -> bool {

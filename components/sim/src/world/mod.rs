@@ -7,6 +7,7 @@
 //! ```
 
 mod agenda;
+mod barriers;
 mod call;
 pub mod clock;
 mod faults;
@@ -41,6 +42,7 @@ use types::{ClusterVersion, Incarnation, RegionId, StoreId, StoreRecord, StoreSu
 pub(crate) use self::process::KnownSettings;
 pub use self::{
     agenda::Alarm,
+    barriers::BarrierFault,
     call::{AnswerBody, Answered, Call, CallBody, CallId},
     faults::Counters,
     host::Clocks,
@@ -96,6 +98,7 @@ pub struct World {
     zone_count: usize,
     open_log: OpenLog,
     open_data: OpenData,
+    barrier_fault: Option<BarrierFault>,
     /// The highest version of an entry that was sent, with its sender.
     highest_sent: Option<(ClusterVersion, HostId)>,
     /// The entries with configurations that leaders have sent.
@@ -153,6 +156,7 @@ impl World {
             zone_count: 0,
             open_log: Box::new(|_, log| Ok(log)),
             open_data: Box::new(|_, kv| kv),
+            barrier_fault: None,
             highest_sent: None,
             proposed: BTreeSet::new(),
             misstep: None,
@@ -536,6 +540,7 @@ impl World {
 
     fn transmit(&mut self, id: HostId, from: StoreId, to: StoreId, lane: Lane, messages: Vec<StoreMessage>) {
         let Some(target) = self.host_of(to) else { return };
+        let messages = self.break_barriers(target, messages);
         self.note_versions(id, &messages);
         self.hosts[id.0].sent_at = self.now;
         for message in &messages {

@@ -2,8 +2,12 @@
 
 use placement::{ChangeRequest, RegionChange, SplitRequest};
 use script::by_tier;
-use sim::{backups::Backups, txns::Txns};
-use store::AdminAction;
+use sim::{
+    backups::Backups,
+    txns::Txns,
+    world::{BarrierFault, network::Flaw},
+};
+use store::{AdminAction, Lane};
 use types::Goal;
 
 use super::*;
@@ -16,22 +20,29 @@ fn bank_through(
     region_count: usize,
     play: fn(&mut Scene, u64) -> Result<(), Violation>,
 ) -> Result<(), Violation> {
-    let (mut committed_count, mut skew_count) = (0, 0);
+    let (mut committed_count, mut skew_count, mut follower_read_count) = (0, 0, 0);
     for seed in by_tier(1..4, 1..80) {
-        let config = store::Config { sleep_after: Duration::from_millis(20), ..store::Config::default() };
-        let mut scene = scene_of(machines(seed, HOST_COUNT, config), seed, WORKLOAD, region_count);
-        scene.txns = Some(Txns::begin(&mut scene.world, seed, WORKLOAD.key_count));
+        let mut scene = bank(seed, region_count);
         play(&mut scene, seed).inspect_err(|_| println!("seed {seed}"))?;
         let txns = scene.txns.expect("it has some");
+        follower_read_count += txns.follower_read_count();
         (committed_count, skew_count) =
             (committed_count + txns.committed_count(), skew_count + txns.check()?);
     }
+    assert!(follower_read_count > 20, "followers served {follower_read_count} reads");
     // Snapshot isolation allows write skew. A history without any would prove little.
     assert!(
         committed_count > 20 && skew_count > 0,
         "{committed_count} commits, {skew_count} of them could be skewed"
     );
     Ok(())
+}
+
+fn bank(seed: u64, region_count: usize) -> Scene {
+    let config = store::Config { sleep_after: Duration::from_millis(20), ..store::Config::default() };
+    let mut scene = scene_of(machines(seed, HOST_COUNT, config), seed, WORKLOAD, region_count);
+    scene.txns = Some(Txns::begin(&mut scene.world, seed, WORKLOAD.key_count));
+    scene
 }
 
 fn settle_in(scene: &mut Scene) -> Result<(), Violation> {
@@ -109,4 +120,44 @@ fn regions_sleep_while_transactions_think() -> Result<(), Violation> {
         assert_eq!(unanswered(scene), before, "T16: without a fault, every read gets its answer");
         recover(scene)
     })
+}
+
+/// Runs a bank whose prewrites stay in flight for long, and race with replica reads.
+fn bank_with_races(seed: u64, fault: Option<BarrierFault>) -> Result<(), Violation> {
+    let mut scene = bank(seed, 1);
+    settle_in(&mut scene)?;
+    scene.world.set_barrier_fault(fault);
+    scene.txns.iter_mut().for_each(Txns::add_rival_readers);
+    let sites: Vec<_> = scene.world.hosts().map(Site::Host).collect();
+    let pairs = sites.iter().flat_map(|from| sites.iter().map(move |to| (*from, *to)));
+    let links: Vec<_> = pairs.filter(|(from, to)| from != to).collect();
+    for _ in 0..60 {
+        // Barriers and timestamps take another lane.
+        for (from, to) in &links {
+            scene.world.network().impair(*from, *to, Flaw::Stuck(Lane::Append));
+        }
+        pass(&mut scene, Duration::from_millis(150))?;
+        links.iter().for_each(|(from, to)| scene.world.network().mend(*from, *to));
+        pass(&mut scene, Duration::from_millis(350))?;
+    }
+    recover(&mut scene)
+}
+
+/// Demands a seed that breaks the rules of transactions with the fault, and keeps them without it.
+fn assert_found(fault: BarrierFault) -> Result<(), Violation> {
+    let found = (1..40).find_map(|seed| Some((seed, bank_with_races(seed, Some(fault)).err()?)));
+    let (seed, violation) = found.expect("a seed shows the fault");
+    println!("seed {seed}: {violation}");
+    assert!(matches!(violation, Violation::Txn(_)));
+    bank_with_races(seed, None)
+}
+
+#[test]
+fn the_checks_find_follower_reads_that_ignore_max_ts() -> Result<(), Violation> {
+    assert_found(BarrierFault::IgnoresMaxTs)
+}
+
+#[test]
+fn the_checks_find_follower_reads_that_ignore_prewrites_in_flight() -> Result<(), Violation> {
+    assert_found(BarrierFault::IgnoresPrewrites)
 }
