@@ -13,6 +13,7 @@
 mod alone;
 mod background;
 mod backup;
+mod bulk;
 mod costs;
 mod curve;
 mod figures;
@@ -54,6 +55,8 @@ enum Verb {
     Pair(pair::Options),
     /// Two binaries in alternating runs of fixed loads: CPU time per request, latency, and memory per idle region.
     Versus(versus::Options),
+    /// A transaction of 60,000 keys and 30 MB through client-go: its byte rate beside that of raw batch puts.
+    Bulk(bulk::Options),
     #[command(flatten)]
     Operation(operation::Operation),
 }
@@ -69,6 +72,7 @@ async fn main() -> Result<()> {
         Verb::Page => Ok(fs::write(systems::PAGE, tests::results::with_tables(systems::PAGE.as_ref())?)?),
         Verb::Pair(options) => pair::measure(&options).await,
         Verb::Versus(options) => Box::pin(versus::measure(&options)).await,
+        Verb::Bulk(options) => Box::pin(bulk::measure(&options)).await,
         Verb::Operation(operation) => operation.measure().await.map(drop),
     }
 }
