@@ -6,15 +6,16 @@ ALL      := --workspace --features tests/processes
 TARGET   := $(or $(CARGO_TARGET_DIR),target)
 MIXED    := --manifest-path tests/raft_mixed/Cargo.toml --target-dir $(TARGET)/mixed
 RELEASED := --manifest-path tests/released/client/Cargo.toml
+SURREAL  := --manifest-path tests/clients/surreal/Cargo.toml
 PREFIX   ?= /usr/local
 PROFILE  ?= release
 # The commit from which your changes count.
 BASE     ?= $(firstword $(foreach ref,origin/main HEAD~ HEAD,$(shell git rev-parse --verify --quiet $(ref))))
 SHEAF     = $(abspath $(TARGET))/$(PROFILE)/sheaf
 
-.PHONY: help check demo build setup install release test test-full lint lint-scripts lint-commits compile unit mixed \
+.PHONY: help check demo build setup install release test test-full lint lint-scripts lint-clients lint-commits compile unit mixed \
         processes process-test clients s3 console deployments ext4 tikv juicefs upgrade seeds scale model mutants fuzz deny power-loss \
-        measure soak bench bench-curve bench-large bench-alone bench-counts bench-raft
+        measure soak bench bench-curve bench-large bench-alone bench-bulk bench-counts bench-raft
 
 help:                         ## this list
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "make %-13s %s\n", $$1, $$2 }' Makefile
@@ -74,6 +75,13 @@ lint-scripts: needs-lint-scripts ## every shell script, the workflows, and the m
 	git ls-files '*.sh' .ci/run | xargs scripts/tool.sh shellcheck
 	scripts/tool.sh actionlint
 	scripts/examples.sh lint $(TARGET)/clients/examples
+
+lint-clients: needs-examples  ## the programs in Go and Rust that drive stock clients
+	! gofmt -l tests/clients/go | grep .
+	go -C tests/clients/go vet ./...
+	go -C tests/clients/go vet -modfile newest.mod -tags recent ./...
+	cargo fmt $(SURREAL) --check
+	cargo clippy --quiet --locked $(SURREAL) --target-dir $(TARGET)/clients/surreal -- -D warnings
 
 lint-commits:                 ## the subjects of the last commit, and of those since BASE
 	@subjects=$$(git log --no-merges --format=%s $(BASE).. && git log --no-merges --format=%s -1) && if echo "$$subjects" | grep -E '.{73}'; then \
@@ -194,6 +202,10 @@ bench-large: build            ## the large tier: gigabytes, and 20 minutes of lo
 
 bench-alone: build            ## faults, transactions, operations and backups; writes their tables of benchmarks.md
 	$(MEASURE) alone $(ARGS)
+
+bench-bulk: needs-examples build ## a transaction of 30 MB through client-go, beside raw batch puts
+	go -C tests/clients/go build -modfile newest.mod -o $(abspath $(TARGET))/clients/go-bulk ./bulk
+	$(MEASURE) bulk $(TARGET)/clients/go-bulk
 
 bench-counts: needs-bench-counts setup ## instructions, cache misses, allocations and copies per request, against a budget (LOADS="put-1000")
 	cargo run --quiet --release -p counts -- $(TARGET)/counts $(LOADS)

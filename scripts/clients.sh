@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Installs the stock clients of tests/clients into a folder: a virtual environment for Python, programs for Go and
-# Java, promtool and etcd.
+# Installs the stock clients of tests/clients into a folder: a virtual environment for Python, programs for Go, Rust and
+# Java, promtool and etcd. With CLIENT_GO=master, the head of that branch takes the place of the client-go in newest.mod.
 set -euo pipefail
 folder=$1
 sources=$(cd "$(dirname "$0")/../tests/clients" && pwd)
@@ -12,13 +12,25 @@ fi
 "$folder/python/bin/pip" install --quiet --disable-pip-version-check -r "$sources/python/requirements.txt"
 (
     cd "$sources/go"
-    go vet ./...
+    newest=(-modfile newest.mod -tags recent)
     go build -o "$folder/go-client" .
-    go build -modfile newest.mod -o "$folder/go-client-newest" .
     go build -o "$folder/go-puts" ./puts
     go build -o "$folder/go-txn" ./txn
-    go build -modfile newest.mod -o "$folder/go-txn-newest" ./txn
+    go build "${newest[@]}" -o "$folder/go-pd" ./pd
+    if [ "${CLIENT_GO:-}" = master ]; then
+        cp newest.mod "$folder/master.mod"
+        newest=(-modfile "$folder/master.mod" -tags master)
+        go get "${newest[@]}" github.com/tikv/client-go/v2@master . ./txn ./bulk
+    elif [ -n "${CLIENT_GO:-}" ]; then
+        echo "error: CLIENT_GO is \`$CLIENT_GO\`: write \`master\`, or leave it out" >&2
+        exit 2
+    fi
+    go build "${newest[@]}" -o "$folder/go-client-newest" .
+    go build "${newest[@]}" -o "$folder/go-txn-newest" ./txn
+    go build "${newest[@]}" -o "$folder/go-bulk" ./bulk
 )
+cargo build --quiet --locked --manifest-path "$sources/surreal/Cargo.toml" --target-dir "$folder/surreal"
+ln -sf "$folder"/surreal/debug/surreal-{raw,txn} "$folder"
 mvn --batch-mode --quiet --file "$sources/java/pom.xml" -DoutputDirectory="$folder/java" \
     org.apache.maven.plugins:maven-dependency-plugin:3.6.1:copy-dependencies
 javac -Xlint:all,-classfile,-path,-processing -Werror -cp "$folder/java/*" -d "$folder/java" "$sources"/java/*.java

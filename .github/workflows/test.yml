@@ -24,7 +24,7 @@ jobs:
       fail-fast: false
       matrix:
         include:
-          - { targets: lint-scripts lint-commits deny lint, cache: lint }
+          - { targets: lint-scripts lint-clients lint-commits deny lint, cache: lint }
           - { targets: unit mixed, cache: dev }
           - { targets: processes s3 console deployments, cache: dev }
     steps:

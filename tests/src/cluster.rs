@@ -187,6 +187,11 @@ impl Cluster {
         self.stores.iter().map(|store| store.own_address.as_ref().unwrap_or(&store.address).clone()).collect()
     }
 
+    #[must_use]
+    pub fn key_mode(&self) -> KeyMode {
+        self.options.keys
+    }
+
     pub async fn channel(&self, at: usize) -> Result<Channel> {
         let address = &self.stores[at].address;
         if self.options.has_tls {

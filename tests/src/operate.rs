@@ -193,10 +193,11 @@ impl Cluster {
     }
 
     /// Splits regions until one begins at each of these keys.
-    pub async fn split_at(&self, keys: &[String]) -> Result<()> {
+    pub async fn split_at(&self, keys: &[impl AsRef<[u8]>]) -> Result<()> {
+        let keys: Vec<_> = keys.iter().map(|key| bytes::Bytes::copy_from_slice(key.as_ref())).collect();
         let request = SplitRegionsRequest {
             header: Some(RequestHeader::default()),
-            split_keys: keys.iter().map(|key| self.options.keys.stored_bound(key.clone().into())).collect(),
+            split_keys: keys.iter().map(|key| self.options.keys.stored_bound(key.clone())).collect(),
             retry_limit: 0,
         };
         eventually("the regions to be split", TIMEOUT, async || {
@@ -206,7 +207,7 @@ impl Cluster {
                 .iter()
                 .map(|view| Ok(range_of(view)?.start_key.clone()))
                 .collect::<Result<_>>()?;
-            let Some(missing) = keys.iter().find(|key| !starts.contains(key.as_bytes())) else {
+            let Some(missing) = keys.iter().find(|key| !starts.contains(*key)) else {
                 return Ok(());
             };
             for at in self.answering() {
@@ -216,7 +217,7 @@ impl Cluster {
                     break;
                 }
             }
-            bail!("no region begins at {missing}")
+            bail!("no region begins at {missing:?}")
         })
         .await
     }

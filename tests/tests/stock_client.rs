@@ -1,6 +1,6 @@
 //! The unmodified crate `tikv-client` against real stores.
 
-use std::cell::Cell;
+use std::{cell::Cell, time::Duration};
 
 use anyhow::Result;
 use futures::FutureExt;
@@ -12,11 +12,15 @@ use crate::protocol::merge_at;
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_raw_call_of_the_stock_client_works() -> Result<()> {
     let cluster = Cluster::start(Options::default()).await?;
-    let client = RawClient::new(cluster.addresses()).await?;
-    points(&client).await?;
-    batches_and_scans(&client).await?;
-    swaps(&client.with_atomic_for_cas()).await?;
-    Ok(())
+    every_call(&RawClient::new(cluster.addresses()).await?).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn every_raw_call_of_the_stock_client_works_in_a_keyspace() -> Result<()> {
+    let options = Options { stores: 1, keys: client::KeyMode::Keyspaces, ..Options::default() };
+    let cluster = Cluster::start(options).await?;
+    let config = tikv_client::Config::default().with_default_keyspace().with_timeout(Duration::from_secs(60));
+    every_call(&RawClient::new_with_config(cluster.addresses(), config).await?).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -61,6 +65,12 @@ async fn scans_of_the_stock_client_span_regions_that_split_and_merge() -> Result
         scanned?;
     }
     Ok(())
+}
+
+async fn every_call(client: &RawClient) -> Result<()> {
+    points(client).await?;
+    batches_and_scans(client).await?;
+    swaps(&client.with_atomic_for_cas()).await
 }
 
 async fn points(client: &RawClient) -> Result<()> {

@@ -3,25 +3,30 @@
 // The arguments are addresses of stores. The program tries every raw call. Then it writes and scans without pause until it
 // reads a line from standard input, and prints a line for each hundred writes. In the meantime the test splits and merges
 // regions, and moves and kills leaders. Every scan must return each key once and in order, and in the end every acknowledged
-// write must be there.
+// write must be there. KEYSPACE may name a keyspace.
 package main
 
 import (
 	"bufio"
 	"bytes"
 	"context"
+	"encoding/binary"
 	"fmt"
+	"hash/crc64"
 	"os"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 	"github.com/tikv/client-go/v2/config"
 	"github.com/tikv/client-go/v2/rawkv"
 )
 
 const writers = 4
+
+var keyspace = os.Getenv("KEYSPACE")
 
 func main() {
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Minute)
@@ -33,9 +38,14 @@ func main() {
 	if compression := os.Getenv("COMPRESSION"); compression != "" {
 		config.UpdateGlobal(func(all *config.Config) { all.TiKVClient.GrpcCompressionType = compression })
 	}
-	client, err := rawkv.NewClient(ctx, os.Args[1:], security)
+	options := []rawkv.ClientOpt{rawkv.WithSecurity(security)}
+	if keyspace != "" {
+		options = append(options, rawkv.WithAPIVersion(kvrpcpb.APIVersion_V2), rawkv.WithKeyspace(keyspace))
+	}
+	client, err := rawkv.NewClientWithOpts(ctx, os.Args[1:], options...)
 	check(err)
 	points(ctx, client)
+	emptyKey(ctx, client)
 	batchesAndScans(ctx, client)
 	swaps(ctx, client)
 	if os.Getenv("LARGE") != "" {
@@ -75,8 +85,19 @@ func points(ctx context.Context, client *rawkv.Client) {
 		time.Sleep(20 * time.Millisecond)
 	}
 
-	expect(client.Put(ctx, []byte(""), []byte("1")) != nil, "an empty key was written")
 	expect(client.Put(ctx, bytes.Repeat([]byte("k"), 8193), []byte("1")) != nil, "a key over 8 KiB was written")
+}
+
+func emptyKey(ctx context.Context, client *rawkv.Client) {
+	key := []byte{}
+	check(client.Put(ctx, key, []byte("1")))
+	keys, values, err := client.Scan(ctx, key, []byte{0}, 10)
+	check(err)
+	same(append(keys, values...), [][]byte{key, []byte("1")})
+	check(client.Delete(ctx, key))
+	value, err := client.Get(ctx, key)
+	check(err)
+	expect(value == nil, "the deleted empty key has %q", value)
 }
 
 func batchesAndScans(ctx context.Context, client *rawkv.Client) {
@@ -111,7 +132,8 @@ func batchesAndScans(ctx context.Context, client *rawkv.Client) {
 
 	sum, err := client.Checksum(ctx, start, end)
 	check(err)
-	expect(sum.TotalKvs == 1000, "the checksum counts %d pairs", sum.TotalKvs)
+	wanted := checksum(ctx, client, keys, values)
+	expect(sum == wanted, "the checksum is %+v, not %+v", sum, wanted)
 
 	check(client.BatchDelete(ctx, keys[:100]))
 	gotKeys, _, err = client.Scan(ctx, start, end, 1)
@@ -121,6 +143,23 @@ func batchesAndScans(ctx context.Context, client *rawkv.Client) {
 	gotKeys, _, err = client.Scan(ctx, start, end, 1)
 	check(err)
 	same(gotKeys, nil)
+}
+
+// checksum sums the pairs as the client sends them, with the four bytes of their keyspace.
+func checksum(ctx context.Context, client *rawkv.Client, keys, values [][]byte) (sum rawkv.RawChecksum) {
+	var prefix []byte
+	if keyspace != "" {
+		found, err := client.GetPDClient().LoadKeyspace(ctx, keyspace)
+		check(err)
+		prefix = binary.BigEndian.AppendUint32(nil, 'r'<<24|found.GetId())
+	}
+	for at, key := range keys {
+		pair := bytes.Join([][]byte{prefix, key, values[at]}, nil)
+		sum.Crc64Xor ^= crc64.Checksum(pair, crc64.MakeTable(crc64.ECMA))
+		sum.TotalKvs++
+		sum.TotalBytes += uint64(len(pair))
+	}
+	return sum
 }
 
 func swaps(ctx context.Context, client *rawkv.Client) {

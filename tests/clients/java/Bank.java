@@ -4,6 +4,7 @@ import java.util.Random;
 import org.tikv.common.BytePairWrapper;
 import org.tikv.common.ByteWrapper;
 import org.tikv.common.TiConfiguration;
+import org.tikv.common.TiConfiguration.ReplicaRead;
 import org.tikv.common.TiSession;
 import org.tikv.common.util.ConcreteBackOffer;
 import org.tikv.kvproto.Kvrpcpb.KvPair;
@@ -16,7 +17,7 @@ import org.tikv.txn.TwoPhaseCommitter;
  *
  * <p>The arguments are addresses of stores. The program moves money between accounts until standard input has a line, and
  * prints a line for each hundred transfers. The accounts must sum to zero in every snapshot, and in the end every acknowledged
- * transfer must have its receipt. A transfer may fail while a store is down.
+ * transfer must have its receipt. A transfer may fail while a store is down. With KEYSPACE it uses API V2.
  */
 public final class Bank {
   private static final int PATIENCE_MS = 60_000;
@@ -25,8 +26,13 @@ public final class Bank {
   private final KVClient reader;
   private final Random random = new Random();
 
-  private Bank(String[] addresses) {
+  private Bank(String[] addresses, ReplicaRead replicas) {
     TiConfiguration settings = TiConfiguration.createDefault(String.join(",", addresses));
+    if (System.getenv("KEYSPACE") != null) {
+      settings.setApiVersion(TiConfiguration.ApiVersion.V2);
+    }
+    settings.setReplicaRead(replicas);
+    // The warm-up sends raw requests, which a cluster of `--keys txn` refuses.
     settings.setWarmUpEnable(false);
     settings.setTimeout(3_000);
     session = TiSession.create(settings);
@@ -36,11 +42,27 @@ public final class Bank {
   public static void main(String[] addresses) {
     // The client's own threads would keep the process alive.
     try {
-      new Bank(addresses).work();
+      Bank bank = new Bank(addresses, ReplicaRead.LEADER);
+      for (ReplicaRead replicas : List.of(ReplicaRead.FOLLOWER, ReplicaRead.LEADER_AND_FOLLOWER)) {
+        new Bank(addresses, replicas).follow(bank, "java/" + replicas + "-");
+      }
+      bank.work();
       System.exit(0);
     } catch (Throwable error) {
       error.printStackTrace();
       System.exit(1);
+    }
+  }
+
+  /** Reads each transfer of the writer at once, by a get, a batch get and a scan. */
+  private void follow(Bank writer, String prefix) {
+    for (int turn = 0; turn < 10; turn++) {
+      ByteString receipt = ByteString.copyFromUtf8(prefix + turn);
+      writer.transfer(receipt);
+      if (reader.get(receipt, now()).isEmpty() || read(new ArrayList<>(List.of(receipt))).size() != 1) {
+        throw new AssertionError("a replica lacks " + receipt.toStringUtf8());
+      }
+      audit();
     }
   }
 

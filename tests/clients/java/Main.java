@@ -26,7 +26,7 @@ import org.tikv.shade.com.google.protobuf.ByteString;
  * <p>The arguments are addresses of stores. The program tries the raw calls. Then it writes and scans without pause until it
  * reads "end" from standard input, and prints a line for each hundred writes. In the meantime the test splits and merges
  * regions, and moves and kills leaders. Every scan must return each key once and in order, and in the end every acknowledged
- * write must be there.
+ * write must be there. With KEYSPACE it uses API V2.
  *
  * <p>With the line "scan" the test says that the regions have changed, and are at rest. One thread then scans in a session
  * that knows the old regions, while another thread refreshes that session's cache.
@@ -45,7 +45,11 @@ public final class Main {
     // The client's own threads would keep the process alive.
     try {
       RawKVClient client = connect(addresses);
-      points(client);
+      points(client, bytes("java/a"));
+      // The test's certificate allows only keys with a prefix.
+      if (System.getenv("SHEAF_CERTS") == null) {
+        points(client, ByteString.EMPTY);
+      }
       batchesAndScans(client);
       if (System.getenv("LARGE") != null) {
         largeValues(client);
@@ -62,8 +66,9 @@ public final class Main {
   private static RawKVClient connect(String[] addresses) {
     TiConfiguration settings = TiConfiguration.createRawDefault(String.join(",", addresses));
     settings.setEnableAtomicForCAS(true);
-    // The warm-up repeats a write of the empty key until its timeout.
-    settings.setWarmUpEnable(false);
+    if (System.getenv("KEYSPACE") != null) {
+      settings.setApiVersion(TiConfiguration.ApiVersion.V2);
+    }
     // The defaults, such as 200 ms for a call, are too short for a busy machine.
     settings.setRawKVReadTimeoutInMS(PATIENCE_MS);
     settings.setRawKVWriteTimeoutInMS(PATIENCE_MS);
@@ -82,8 +87,7 @@ public final class Main {
     return TiSession.create(settings).createRawClient();
   }
 
-  private static void points(RawKVClient client) {
-    ByteString key = bytes("java/a");
+  private static void points(RawKVClient client, ByteString key) {
     ByteString one = bytes("1");
     ByteString two = bytes("2");
     same(client.get(key), Optional.empty());

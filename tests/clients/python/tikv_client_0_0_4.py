@@ -19,10 +19,11 @@ from tikv_client.asynchronous import RawClient
 
 async def points(client):
     assert await client.get(b"py/absent") is None
-    await client.put(b"py/a", b"1")
-    assert await client.get(b"py/a") == b"1"
-    await client.delete(b"py/a")
-    assert await client.get(b"py/a") is None
+    for key in (b"py/a", b""):
+        await client.put(key, b"1")
+        assert await client.get(key) == b"1"
+        await client.delete(key)
+        assert await client.get(key) is None
 
 
 async def batches_and_scans(client):

@@ -1,8 +1,9 @@
-//! Unmodified stock clients in other languages, while regions are split and merged, and their leaders are moved and
+//! Unmodified stock clients in programs of their own, while regions are split and merged, and their leaders are moved and
 //! killed. `make clients` installs the clients, and the two other programs that talk to a store: Prometheus and a browser.
 
 mod examples;
 mod juicefs;
+mod keyspaces;
 mod prometheus;
 mod report;
 mod scraping;
@@ -12,6 +13,8 @@ mod transactions;
 use std::{path::PathBuf, process::Stdio, time::Duration};
 
 use anyhow::{Context, Result, ensure};
+use bytes::Bytes;
+use client::KeyMode;
 use proto::admin::{TransferLeaderRequest, admin_client::AdminClient};
 use tests::{Cluster, Options, eventually};
 use tokio::{
@@ -19,6 +22,7 @@ use tokio::{
     process::{Child, ChildStdout, Command},
     time::timeout,
 };
+use types::memcomparable;
 
 use crate::protocol::merge_at;
 
@@ -144,17 +148,21 @@ async fn work_through_changes(
 
 /// Splits off ten more regions, among the scanned and the written keys.
 async fn split(cluster: &Cluster, prefix: &str, round: usize) -> Result<()> {
-    cluster.split_at(&boundaries(prefix, round)).await
+    cluster.split_at(&boundaries(cluster, prefix, round)).await
 }
 
 /// Merges four of these with their left neighbours.
 async fn merge(cluster: &Cluster, prefix: &str, round: usize) -> Result<()> {
-    merge_at(cluster, &boundaries(prefix, round).into_iter().step_by(3).collect::<Vec<_>>()).await
+    merge_at(cluster, &boundaries(cluster, prefix, round).into_iter().step_by(3).collect::<Vec<_>>()).await
 }
 
-fn boundaries(prefix: &str, round: usize) -> Vec<String> {
+fn boundaries(cluster: &Cluster, prefix: &str, round: usize) -> Vec<Bytes> {
     let scanned = (0..8).map(|at| format!("{prefix}/span-{:04}", 120 * at + 20 * round + 10));
-    scanned.chain([format!("{prefix}/load-{round}-"), format!("{prefix}/load-{round}-1")]).collect()
+    let keys = scanned.chain([format!("{prefix}/load-{round}-"), format!("{prefix}/load-{round}-1")]);
+    match cluster.key_mode() {
+        KeyMode::Raw | KeyMode::Txn => keys.map(Bytes::from).collect(),
+        KeyMode::Keyspaces => keys.map(|key| memcomparable::encode_key(key.as_bytes())).collect(),
+    }
 }
 
 fn installed(name: &str) -> Result<String> {
@@ -191,6 +199,11 @@ async fn client_go() -> Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn client_go_newest() -> Result<()> {
     work_through_failures(&[installed("go-client-newest")?], "go").await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn surrealdb_fork() -> Result<()> {
+    work_through_failures(&[installed("surreal-raw")?], "rs").await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -1,6 +1,7 @@
 //! The transactions of stock clients. Each program moves money between the accounts `PREFIX/span-NNNN`, and checks their sum.
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
+use tokio::process::Command;
 
 use super::{Program, installed, python, work_through_faults};
 use crate::transactions::start;
@@ -29,4 +30,18 @@ async fn client_java() -> Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn python_tikv_client() -> Result<()> {
     transact_through_failures(&python("transactions.py")?, "py").await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn surrealdb_fork() -> Result<()> {
+    transact_through_failures(&[installed("surreal-txn")?], "rs").await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn client_go_commits_thirty_megabytes() -> Result<()> {
+    let cluster = super::keyspaces::start().await?;
+    let mut program = Command::new(installed("go-bulk")?);
+    let status = program.args(cluster.addresses()).kill_on_drop(true).status().await?;
+    ensure!(status.success(), "{status}");
+    Ok(())
 }

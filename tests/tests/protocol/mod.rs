@@ -49,8 +49,9 @@ fn put(context: Option<&kv::Context>, key: impl Into<Bytes>, value: impl Into<By
 }
 
 /// Merges regions until none begins at one of these keys.
-pub(crate) async fn merge_at(cluster: &Cluster, keys: &[String]) -> Result<()> {
+pub(crate) async fn merge_at(cluster: &Cluster, keys: &[impl AsRef<[u8]>]) -> Result<()> {
     for key in keys {
+        let key: &[u8] = key.as_ref();
         eventually("two regions to be merged", TIMEOUT, async || {
             let regions: Vec<_> =
                 cluster.regions().await?.into_iter().filter_map(|view| view.region).collect();
@@ -60,7 +61,7 @@ pub(crate) async fn merge_at(cluster: &Cluster, keys: &[String]) -> Result<()> {
                 return Ok(());
             };
             cluster.sheaf(&format!("region merge {} --with {} --yes", left.id, right.id), 0).await?;
-            bail!("a region began at {key}")
+            bail!("a region began at {}", key.escape_ascii())
         })
         .await?;
     }

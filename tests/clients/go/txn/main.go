@@ -3,7 +3,7 @@
 // The arguments are addresses of stores. The program tries the calls, and a deadlock. Then it moves money between accounts in
 // every mode until it reads a line from standard input, and prints a line for each hundred transfers. In the meantime the test
 // splits and merges regions, and moves and kills leaders. The accounts must sum to zero in every snapshot, and in the end every
-// acknowledged transfer must have its receipt.
+// acknowledged transfer must have its receipt. KEYSPACE may name a keyspace.
 package main
 
 import (
@@ -20,6 +20,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 	tikverr "github.com/tikv/client-go/v2/error"
 	"github.com/tikv/client-go/v2/kv"
 	"github.com/tikv/client-go/v2/txnkv"
@@ -31,10 +32,19 @@ const tellers = 6
 func main() {
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Minute)
 	defer cancel()
-	client, err := txnkv.NewClient(os.Args[1:])
+	var options []txnkv.ClientOpt
+	if name := os.Getenv("KEYSPACE"); name != "" {
+		options = append(options, txnkv.WithAPIVersion(kvrpcpb.APIVersion_V2), txnkv.WithKeyspace(name))
+	}
+	client, err := txnkv.NewClient(os.Args[1:], options...)
 	check(err)
 	calls(ctx, client)
 	deadlock(ctx, client)
+	followerReads(ctx, client, false)
+	followerReads(ctx, client, true)
+	if pipelining != nil {
+		pipelined(ctx, client)
+	}
 	bank(ctx, client)
 	now, err := client.GetTimestamp(ctx)
 	check(err)
@@ -94,7 +104,11 @@ func bank(ctx context.Context, client *txnkv.Client) {
 			defer group.Done()
 			for turn := 0; !isStopped.Load(); turn++ {
 				receipt := fmt.Sprintf("go/load-%d-%d", teller, turn)
-				if transfer(ctx, begin(client, teller), receipt) != nil {
+				txn := begin(client, teller)
+				if turn%2 == 1 {
+					txn.GetSnapshot().SetReplicaRead(kv.ReplicaReadFollower)
+				}
+				if transfer(ctx, txn, receipt) != nil {
 					continue
 				}
 				receipts.Store(receipt, true)
@@ -140,13 +154,16 @@ func transfer(ctx context.Context, txn *txnkv.KVTxn, receipt string) error {
 }
 
 func audit(client *txnkv.Client) {
-	sum := 0
-	for _, value := range scan(begin(client, 0), "go/span-") {
-		balance, err := strconv.Atoi(value)
-		check(err)
-		sum += balance
+	for _, replicas := range []kv.ReplicaReadType{kv.ReplicaReadLeader, kv.ReplicaReadFollower} {
+		txn, sum := begin(client, 0), 0
+		txn.GetSnapshot().SetReplicaRead(replicas)
+		for _, value := range scan(txn, "go/span-") {
+			balance, err := strconv.Atoi(value)
+			check(err)
+			sum += balance
+		}
+		expect(sum == 0, "the accounts sum to %d with replica read %v", sum, replicas)
 	}
-	expect(sum == 0, "the accounts sum to %d", sum)
 }
 
 // begin returns a transaction in one of six modes.
