@@ -81,7 +81,7 @@ impl Goal {
         self.peers().iter().filter(|peer| peer.id == PeerId(0)).count()
     }
 
-    /// Gives new peers their ids: `first_id` and those that follow it.
+    /// Gives new peers their ids: `first_id` and those that follow it. See [`crate::ClusterId::peer_id`].
     pub fn name_peers(&mut self, first_id: u64) {
         let (Goal::Peers(peers) | Goal::PeersAndLeader(peers, _)) = self else { return };
         let unnamed = peers.iter_mut().filter(|peer| peer.id == PeerId(0));

@@ -48,6 +48,30 @@ number! {
     Index
 }
 
+impl ClusterId {
+    /// Returns the peer id for a number that placement has given out.
+    ///
+    /// Some stock clients name no cluster in their requests, and the ids of stores and regions are alike in all young
+    /// clusters. But each request names a peer. So peer ids carry 24 bits of the cluster's id, and a store of another
+    /// cluster refuses the request.
+    #[must_use]
+    pub fn peer_id(self, number: u64) -> PeerId {
+        PeerId(self.peer_base() + number)
+    }
+
+    /// Returns the number behind a peer id. An older binary uses the number itself as the id.
+    #[must_use]
+    pub fn number_of(self, peer_id: PeerId) -> u64 {
+        peer_id.0.checked_sub(self.peer_base()).unwrap_or(peer_id.0)
+    }
+
+    /// Returns a number below 2^48, so that JavaScript reads peer ids exactly. Unless it is zero, it leaves the first 2^24 ids
+    /// to older binaries.
+    fn peer_base(self) -> u64 {
+        (self.0 >> 40) << 24
+    }
+}
+
 impl RegionId {
     /// The placement group (decision 0021). It is no part of the client keyspace, is never split or merged, and is
     /// invisible to clients.

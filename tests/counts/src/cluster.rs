@@ -12,8 +12,7 @@ use bytes::Bytes;
 use engine_rocks::{Options, RocksKv, RocksLog};
 use store::{AdminAction, AdminRequest, Config, Ports, RegionStatus, Responder, Store, bootstrap};
 use types::{
-    ClusterId, ClusterVersion, Goal, PeerId, PeerIdentity, PeerRole, Region, RegionId, Split, SplitChild,
-    StoreId,
+    ClusterId, ClusterVersion, Goal, PeerIdentity, PeerRole, Region, RegionId, Split, SplitChild, StoreId,
 };
 
 use crate::{
@@ -53,7 +52,11 @@ impl<'a> Cluster<'a> {
         cluster.pass(2_000)?;
         let mut peers = cluster.first_region()?.peers.clone();
         for store_id in ids.into_iter().skip(1) {
-            peers.push(PeerIdentity { id: PeerId(cluster.next_id()), store_id, role: PeerRole::Voter });
+            peers.push(PeerIdentity {
+                id: CLUSTER.peer_id(cluster.next_id()),
+                store_id,
+                role: PeerRole::Voter,
+            });
         }
         let change_id = cluster.next_id();
         cluster.change(AdminAction::Goal { goal: Goal::Peers(peers.clone()), epoch: None, change_id })?;
@@ -62,7 +65,7 @@ impl<'a> Cluster<'a> {
             let child = |key: &Bytes| SplitChild {
                 start_key: key.clone(),
                 region_id: RegionId(cluster.next_id()),
-                peer_ids: ids.map(|_| PeerId(cluster.next_id())).to_vec(),
+                peer_ids: ids.map(|_| CLUSTER.peer_id(cluster.next_id())).to_vec(),
             };
             let children = keys.iter().map(child).collect();
             let (change_id, epoch) = (cluster.next_id(), cluster.first_region()?.epoch);

@@ -4,7 +4,7 @@ use anyhow::{Result, ensure};
 use client::{Client, KeyMode};
 use proto::{
     admin::{ClusterStatusRequest, admin_client::AdminClient},
-    kvrpcpb::{Context, UnsafeDestroyRangeRequest},
+    kvrpcpb::{Context, RawPutRequest, SplitRegionRequest, UnsafeDestroyRangeRequest},
     tikvpb::tikv_client::TikvClient,
 };
 use rustix::process::Signal;
@@ -58,6 +58,42 @@ async fn no_cluster_carries_out_what_is_meant_for_another() -> Result<()> {
     let answer = TikvClient::new(other.channel(0).await?).unsafe_destroy_range(request).await?.into_inner();
     ensure!(answer.error.contains(&format!("is for cluster {meant}")), "{answer:?}");
     other.sheaf("key get user/1", 0).await.map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_peer_of_a_request_tells_two_young_clusters_apart() -> Result<()> {
+    let one = Cluster::start(Options::default()).await?;
+    let other = Cluster::start(Options { stores: 1, ..Options::default() }).await?;
+    other.client().await?.put("key", "own").await?;
+    let region = one.first_region().await?.region.unwrap_or_default();
+    let peer = region.peers.into_iter().find(|peer| peer.store_id == 1);
+    let context =
+        Some(Context { region_id: region.id, region_epoch: region.region_epoch, peer, ..Context::default() });
+    let mut store = TikvClient::new(other.channel(0).await?);
+    let put = RawPutRequest {
+        context: context.clone(),
+        key: "key".into(),
+        value: "foreign".into(),
+        ..Default::default()
+    };
+    let split = SplitRegionRequest { context, split_key: "m".into(), is_raw_kv: true, ..Default::default() };
+    let put = store.raw_put(put).await?.into_inner().region_error;
+    let split = store.split_region(split).await?.into_inner().region_error;
+    for error in [put, split] {
+        ensure!(error.as_ref().is_some_and(|error| error.mismatch_peer_id.is_some()), "{error:?}");
+    }
+
+    // These peers come from the bootstrap, from placement, and from a split.
+    one.split_at(&["m".to_owned()]).await?;
+    let cluster_id = one.client().await?.cluster_id();
+    let own_ids = cluster_id.peer_id(0).0..cluster_id.peer_id(1_000_000).0;
+    for region in one.regions().await?.into_iter().filter_map(|view| view.region) {
+        ensure!(
+            region.id < 1_000_000 && region.peers.iter().all(|peer| own_ids.contains(&peer.id)),
+            "{region:?}"
+        );
+    }
+    Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -3,7 +3,7 @@
 use engine::{LifecycleChange, LifecycleRecord, LogBatch, LogEngine, LogWrite, RaftState, StoreIdent};
 use types::{
     Chain, ClusterId, ConfigurationChange, Epoch, HardState, Incarnation, Index, KeyRange, LogPosition,
-    PeerId, PeerIdentity, PeerRole, Region, RegionId, StoreId, Term,
+    PeerIdentity, PeerRole, Region, RegionId, StoreId, Term,
 };
 
 /// The first id that a cluster gives out.
@@ -26,12 +26,12 @@ pub fn init(log: &dyn LogEngine, cluster_id: ClusterId, store_id: StoreId) -> en
     let regions: Vec<_> = [RegionId::PLACEMENT, RegionId::FIRST]
         .into_iter()
         .zip(FIRST_ID + 1..)
-        .map(|(id, peer_id)| Region {
+        .map(|(id, number)| Region {
             id,
             range: KeyRange::ALL,
             epoch: Epoch::FIRST,
             peers: vec![PeerIdentity {
-                id: PeerId(peer_id),
+                id: cluster_id.peer_id(number),
                 store_id: ident.store_id,
                 role: PeerRole::Voter,
             }],

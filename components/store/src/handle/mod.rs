@@ -37,8 +37,9 @@ use crate::{
     },
     message::{RaftEnvelope, SnapshotChunk, SnapshotMessage, StoreMessage},
     request::{
-        Proposal, ReadRequest, Responder,
+        Proposal, ReadRequest, RequestContext, Responder,
         admin::{AdminRequest, Compaction, SplitKeys},
+        check::{check_peer, no_peer},
         read::ReadMail,
     },
     router::Router,
@@ -314,6 +315,17 @@ impl Store {
     #[must_use]
     pub fn region(&self, id: RegionId) -> Option<RegionStatus> {
         self.inner.views.find(id).map(|view| view.status(&self.inner.health.support))
+    }
+
+    /// Checks that the peer which a request names is here. A caller that acts on a request before it submits it needs this,
+    /// because the request may be meant for another cluster.
+    pub fn check_peer(&self, context: &RequestContext) -> Result<(), Error> {
+        let store_id = self.inner.ident.store_id;
+        match self.inner.views.find(context.region_id) {
+            Some(view) => check_peer(store_id, view.read(|state| state.peer), context),
+            None if context.peer.is_some() => Err(no_peer(store_id, context)),
+            None => Ok(()),
+        }
     }
 
     /// Returns every region with a peer here, in order of id.

@@ -195,7 +195,7 @@ impl Gate {
         }
     }
 
-    fn store_context(self, context: &convert::RequestContext) -> RequestContext {
+    pub(super) fn store_context(self, context: &convert::RequestContext) -> RequestContext {
         RequestContext {
             region_id: context.region_id,
             peer: context.peer.map(|peer| (peer.id, peer.store_id)),

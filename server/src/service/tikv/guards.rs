@@ -38,6 +38,10 @@ pub(super) fn pass(
     if !proposal.request.command.txn().is_some_and(|command| is_guarded(client, command)) {
         return Some(proposal);
     }
+    if let Err(error) = store.check_peer(&proposal.context) {
+        proposal.responder.reply(Err(error));
+        return None;
+    }
     // Not from the account of proposals: waiting guards would leave no room for their own requests.
     let bytes = proposal.request.command.size_bytes() + TASK_BYTES;
     let Some(reservation) = store.ledger().reserve(Account::Requests, bytes) else {

@@ -28,9 +28,7 @@ pub(crate) async fn split_for_client(
     if gate.key_mode == KeyMode::Raw && !request.is_raw_kv {
         return refused(Refusal::text("the keys of this cluster are raw: say so with is_raw_kv"));
     }
-    let own = running.ident.store_id;
-    if let Some(peer) = context.peer.filter(|peer| peer.store_id != own) {
-        let error = StoreError::StoreNotMatch { requested: peer.store_id, actual: own };
+    if let Err(error) = running.store.check_peer(&gate.store_context(&context)) {
         return refused(Refusal::of(error, context.region_id));
     }
     if request.split_keys.is_empty() {

@@ -220,7 +220,7 @@ impl Serving {
         let first_id = self.ids.own.take(own_count + goal.unnamed_count() as u64);
         self.ids.is_short |= first_id.is_none();
         let first_id = first_id?;
-        goal.name_peers(first_id + own_count);
+        goal.name_peers(self.cluster.settings.cluster_id.peer_id(first_id + own_count).0);
         let size_bytes = self.cluster.reported.size(region.id).map_or(0, |size| size.size_bytes);
         let copy_time = Duration::from_secs(size_bytes / COPY_BYTES_PER_SECOND_MIN);
         let default_time =

@@ -24,7 +24,7 @@ const DIRECTORY_ROWS_MAX: usize = 1_024;
 impl Serving {
     /// Drafts the first transaction ever: the settings, this store, its first region, and the first free id.
     pub(super) fn bootstrap(&mut self, record: &StoreRecord, local_regions: &[Region]) {
-        let next_id = first_free_id(record.id, local_regions);
+        let next_id = first_free_id(self.cluster.settings.cluster_id, record.id, local_regions);
         let mut txn = Transaction { next_id, ..Transaction::default() };
         txn.add(Row::Settings(self.cluster.settings.clone()));
         txn.add(Row::NextId(next_id));

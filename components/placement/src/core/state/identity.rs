@@ -47,9 +47,13 @@ impl Identity {
 }
 
 /// Returns the first id above those of the first store and its regions.
-pub(crate) fn first_free_id(store_id: StoreId, regions: &[Region]) -> u64 {
+pub(crate) fn first_free_id(cluster_id: ClusterId, store_id: StoreId, regions: &[Region]) -> u64 {
     let used = regions.iter().flat_map(|region| {
-        region.peers.iter().flat_map(|peer| [peer.id.0, peer.store_id.0]).chain([region.id.0])
+        region
+            .peers
+            .iter()
+            .flat_map(|peer| [cluster_id.number_of(peer.id), peer.store_id.0])
+            .chain([region.id.0])
     });
     used.chain([store_id.0]).fold(FIRST_ID - 1, u64::max) + 1
 }
@@ -72,8 +76,11 @@ mod tests {
                 role: PeerRole::Voter,
             }],
         };
-        assert_eq!(first_free_id(StoreId(1_000), &[region(1, 1_001), region(2, 1_002)]), 1_003);
-        assert_eq!(first_free_id(StoreId(5_000), &[region(1, 1_001)]), 5_001);
-        assert_eq!(first_free_id(StoreId(0), &[]), FIRST_ID);
+        let cluster_id = ClusterId(u64::MAX);
+        let long = cluster_id.peer_id(1_002).0;
+        assert_eq!(first_free_id(cluster_id, StoreId(1), &[region(2, long)]), 1_003, "other ids stay short");
+        assert_eq!(first_free_id(cluster_id, StoreId(1_000), &[region(1, 1_001), region(2, 1_002)]), 1_003);
+        assert_eq!(first_free_id(cluster_id, StoreId(5_000), &[region(1, 1_001)]), 5_001);
+        assert_eq!(first_free_id(cluster_id, StoreId(0), &[]), FIRST_ID);
     }
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use actor::Now;
 use bytes::Bytes;
-use types::{PeerId, PeerRole, Region, RegionId, Split, SplitChild, StoreId};
+use types::{PeerRole, Region, RegionId, Split, SplitChild, StoreId};
 
 use super::keys::settle_keys;
 use crate::core::{
@@ -150,7 +150,10 @@ impl Agent {
         let child = |(start_key, region_id): (&Bytes, u64)| SplitChild {
             start_key: start_key.clone(),
             region_id: RegionId(region_id),
-            peer_ids: (region_id + 1..).take(region.peers.len()).map(PeerId).collect(),
+            peer_ids: (region_id + 1..)
+                .take(region.peers.len())
+                .map(|number| self.settings.cluster_id.peer_id(number))
+                .collect(),
         };
         let children = keys.iter().zip((first_id..).step_by(ids_per_child)).map(child).collect();
         let epoch = request.epoch.unwrap_or(region.epoch);

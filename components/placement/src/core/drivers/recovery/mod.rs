@@ -17,8 +17,8 @@ mod remains;
 use std::collections::{BTreeMap, BTreeSet};
 
 use types::{
-    ClusterId, ClusterSettings, Epoch, KeyRange, PeerId, PeerIdentity, PeerRole, PlacementSurvey,
-    RecoveryOrder, RecoveryPlan, Region, RegionId, StoreId, StoreRecord, StoreSurvey,
+    ClusterId, ClusterSettings, Epoch, KeyRange, PeerIdentity, PeerRole, PlacementSurvey, RecoveryOrder,
+    RecoveryPlan, Region, RegionId, StoreId, StoreRecord, StoreSurvey,
 };
 
 use self::remains::{Remains, Remnant};
@@ -38,6 +38,7 @@ pub enum Step {
 /// Regions that begin over lost keys, and have no ids yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EmptyRegions {
+    cluster_id: ClusterId,
     store_id: StoreId,
     epoch: Epoch,
     ranges: Vec<KeyRange>,
@@ -343,6 +344,7 @@ fn fill_holes(
     let version =
         regions().chain(&known.regions).map(|region| region.epoch.version).max().unwrap_or_default();
     Step::Found(EmptyRegions {
+        cluster_id: plan.cluster_id,
         // Every attempt names the same store, which refuses a second region over the same keys.
         store_id: surveys.iter().map(|survey| survey.store_id).min().unwrap_or_default(),
         epoch: Epoch { version, ..Epoch::FIRST }.after_recovery(),
@@ -390,9 +392,10 @@ impl EmptyRegions {
     /// Returns the order that begins the regions, and its store.
     #[must_use]
     pub fn into_order(self, first_id: u64) -> (StoreId, RecoveryOrder) {
-        let EmptyRegions { store_id, epoch, ranges } = self;
+        let EmptyRegions { cluster_id, store_id, epoch, ranges } = self;
         let regions = ranges.into_iter().zip((first_id..).step_by(2)).map(|(range, id)| {
-            let peers = vec![PeerIdentity { id: PeerId(id + 1), store_id, role: PeerRole::Voter }];
+            let peers =
+                vec![PeerIdentity { id: cluster_id.peer_id(id + 1), store_id, role: PeerRole::Voter }];
             Region { id: RegionId(id), range, epoch, peers }
         });
         (store_id, RecoveryOrder::Found(regions.collect()))

@@ -1,6 +1,6 @@
 //! Five stores, of which 1 and 2 survive.
 
-use types::{Index, PeerSurvey, Term, WallTime};
+use types::{Index, PeerId, PeerSurvey, Term, WallTime};
 
 use super::*;
 
