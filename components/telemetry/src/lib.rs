@@ -18,6 +18,8 @@ mod latency;
 #[cfg(feature = "exporter")]
 mod logging;
 pub mod names;
+#[cfg(feature = "exporter")]
+mod throttle;
 
 #[cfg(feature = "exporter")]
 pub use exporter::{Exporter, InstallError};
@@ -29,3 +31,6 @@ pub use logging::{LogFormat, LoggingError, start_logging};
 
 /// The name of the log lines that `sheaf events` shows beside warnings. Their message is a whole sentence.
 pub const EVENT: &str = "event";
+
+/// The name of the log lines that a caller can cause at will. Each such statement logs at most once a minute.
+pub const THROTTLED: &str = "throttled";

@@ -4,7 +4,7 @@ use std::{io, str::FromStr};
 
 use tracing_subscriber::{EnvFilter, filter::LevelFilter, fmt, prelude::*, registry};
 
-use crate::Journal;
+use crate::{Journal, throttle::Throttle};
 
 /// The format of log lines.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -48,6 +48,8 @@ pub fn start_logging<W: io::Write + 'static>(
 ) -> Result<Journal, LoggingError> {
     let filter = EnvFilter::try_new(filter)
         .map_err(|source| LoggingError::Filter { filter: filter.to_owned(), source })?;
+    let throttle = Throttle::default();
+    let output = fmt::writer::MakeWriterExt::with_filter(output, move |metadata| throttle.passes(metadata));
     let lines = fmt::layer().with_writer(output);
     let lines = match format {
         LogFormat::Text => lines.with_ansi(false).boxed(),

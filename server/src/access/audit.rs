@@ -162,7 +162,7 @@ impl Trail {
 fn write(path: &Path, batch: &[Vec<u8>]) {
     if let Err(error) = append(path, &batch.concat()) {
         metrics::counter!(names::AUDIT_LOST).increment(batch.len() as u64);
-        tracing::error!(%error, path = %path.display(), "lines of the audit trail are lost");
+        tracing::error!(name: telemetry::THROTTLED, error = %error, path = %path.display(), "lines of the audit trail are lost");
         std::thread::sleep(Duration::from_secs(1));
     }
 }

@@ -128,7 +128,7 @@ pub(crate) async fn serve(
                 }
             }
             Err(error) => {
-                tracing::warn!(%error, "a connection was not accepted");
+                tracing::warn!(name: telemetry::THROTTLED, error = %error, "a connection was not accepted");
                 tokio::time::sleep(ACCEPT_PAUSE).await;
             }
         }

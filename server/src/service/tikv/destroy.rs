@@ -39,6 +39,6 @@ pub(super) async fn destroy(
     encode_range(&mut range);
     let range = range.intersection(&gate.key_mode.txn_range().unwrap_or_default());
     let client = state.client.get().await.map_err(|error| error.to_string())?;
-    tracing::warn!(caller = ?caller.name(), "a client destroys a range of keys: `sheaf events --audit` names it");
+    tracing::warn!(name: telemetry::THROTTLED, caller = ?caller.name(), "a client destroys a range of keys: `sheaf events --audit` names it");
     txn::destroy(client, range).await.map_err(|error| error.to_string())
 }
