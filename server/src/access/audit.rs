@@ -1,6 +1,8 @@
-//! The audit trail: one line of JSON for each change of the cluster and for each refusal. No line holds a key or a value.
+//! The audit trail: one line of JSON for each change of the cluster, each deletion of a range of transactional keys, and each
+//! refusal. No line holds a value, and the only keys are the bounds of a deleted range.
 //!
-//! Changes and refusals have separate files, so that a stranger cannot rotate the changes away.
+//! Files rotate, so a caller that makes many lines could push those of others out. Therefore nothing that a client or a stranger
+//! can cause shares a file with operators' changes. And their lines beyond a daily [quota](super::quota) go to a file of their own.
 //!
 //! # Caveats
 //! A line is written after its call. A store whose disk fails counts the lost lines, and goes on.
@@ -20,8 +22,9 @@ use proto::admin::Event;
 use serde_json::{Value, json};
 use telemetry::names;
 use tonic::Request;
+use types::AccessRole;
 
-use super::Caller;
+use super::{Caller, Rule, quota::Quotas};
 use crate::{clock::wall_now, spool::Spool};
 
 /// The size at which a file is rotated: about 15,000 lines.
@@ -34,18 +37,29 @@ const BATCH_LINES_MAX: usize = 8_192;
 const ANSWER_LINES_MAX: usize = 2_000;
 /// The most bytes of a field, some of which callers choose.
 const FIELD_BYTES_MAX: usize = 400;
+/// The most bytes that a line shows of a bound of a range.
+const BOUND_BYTES_MAX: usize = 128;
+/// The pause between two fsyncs of the lines beyond the quotas, which leaves the disk to the Raft log.
+const EXCESS_PAUSE: Duration = Duration::from_millis(100);
 /// The interval at which the store's ordinary log repeats a kind of refusal.
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 pub(crate) struct Audit {
     changes: Trail,
+    /// The changes that the role `client` may make, whichever role has made them.
+    clients: Trail,
     refusals: Trail,
+    /// The lines of `clients` and `refusals` beyond their caller's quota.
+    excess: Trail,
+    quotas: Mutex<Quotas>,
     warned_at: Mutex<BTreeMap<&'static str, Instant>>,
 }
 
 /// A file that rotates, with the thread that writes it. The first line starts the thread.
 struct Trail {
     path: PathBuf,
+    /// The pause after each batch.
+    pause: Duration,
     lines: OnceLock<Option<Arc<Spool>>>,
 }
 
@@ -70,6 +84,12 @@ pub(crate) fn audited<T>(request: Request<T>, target: impl FnOnce(&T) -> String)
     change.target.get_or_init(|| target(request.get_ref()));
     let caller = Arc::clone(&change.caller);
     (request.into_inner(), caller)
+}
+
+/// Describes a range of keys for the audit trail.
+pub(crate) fn range_target(start_key: &[u8], end_key: &[u8]) -> String {
+    let [start, end] = [start_key, end_key].map(|key| key[..key.len().min(BOUND_BYTES_MAX)].escape_ascii());
+    format!("keys from \"{start}\" to \"{end}\"")
 }
 
 impl Change {
@@ -98,22 +118,36 @@ impl Drop for Change {
     fn drop(&mut self) {
         let result = self.result.get().map_or("unknown: the caller left", String::as_str);
         let target = self.target.get().map_or("", String::as_str);
-        self.caller.access.audit.record_change(&self.caller.origin(), &self.method, target, result);
+        let (audit, origin) = (&self.caller.access.audit, self.caller.origin());
+        if matches!(Rule::of(&self.method), Some(Rule::Change(roles)) if roles.contains(&AccessRole::Client))
+        {
+            audit.record_client_change(&origin, &self.method, target, result);
+        } else {
+            audit.record_change(&origin, &self.method, target, result);
+        }
     }
 }
 
 impl Audit {
     pub(super) fn new(folder: &Path) -> Audit {
-        let trail = |name| Trail { path: folder.join(name), lines: OnceLock::new() };
+        let trail = |name| Trail { path: folder.join(name), pause: Duration::ZERO, lines: OnceLock::new() };
         Audit {
             changes: trail("changes.jsonl"),
+            clients: trail("clients.jsonl"),
             refusals: trail("refusals.jsonl"),
+            excess: Trail { pause: EXCESS_PAUSE, ..trail("excess.jsonl") },
+            quotas: Mutex::new(Quotas::new(Instant::now())),
             warned_at: Mutex::default(),
         }
     }
 
     pub(super) fn record_change(&self, origin: &Origin<'_>, method: &str, target: &str, result: &str) {
         self.changes.record(origin, method, target, result);
+    }
+
+    /// Records a change that needs no more than the role `client`.
+    pub(super) fn record_client_change(&self, origin: &Origin<'_>, method: &str, target: &str, result: &str) {
+        self.or_excess(&self.clients, origin).record(origin, method, target, result);
     }
 
     /// Counts and records a refusal.
@@ -126,7 +160,7 @@ impl Audit {
         text: &str,
     ) {
         metrics::counter!(names::ACCESS_REFUSED, "reason" => kind).increment(1);
-        self.refusals.record(origin, method, target, &format!("refused: {text}"));
+        self.or_excess(&self.refusals, origin).record(origin, method, target, &format!("refused: {text}"));
         let mut warned_at = self.warned_at.lock();
         if warned_at.get(kind).is_none_or(|at| at.elapsed() >= WARNING_INTERVAL) {
             warned_at.insert(kind, Instant::now());
@@ -134,9 +168,21 @@ impl Audit {
         }
     }
 
+    /// Counts a line, and returns the trail for it.
+    fn or_excess<'a>(&'a self, usual: &'a Trail, origin: &Origin<'_>) -> &'a Trail {
+        if self.quotas.lock().take(origin.name, &origin.address, Instant::now()) {
+            usual
+        } else {
+            &self.excess
+        }
+    }
+
     /// Reads the newest lines from the disk.
     pub(crate) fn read(&self) -> Vec<Event> {
-        [&self.changes, &self.refusals].into_iter().flat_map(|trail| read(&trail.path)).collect()
+        [&self.changes, &self.clients, &self.refusals, &self.excess]
+            .into_iter()
+            .flat_map(|trail| read(&trail.path))
+            .collect()
     }
 }
 
@@ -149,9 +195,13 @@ impl Trail {
             "method": method, "target": target, "result": result,
         });
         let lines = self.lines.get_or_init(|| {
-            let path = self.path.clone();
+            let (path, pause) = (self.path.clone(), self.pause);
             // Without the thread every line counts as lost.
-            Spool::start("audit", BATCH_LINES_MAX, move |batch| write(&path, batch)).ok()
+            Spool::start("audit", BATCH_LINES_MAX, move |batch| {
+                write(&path, batch);
+                std::thread::sleep(pause);
+            })
+            .ok()
         });
         if !lines.as_ref().is_some_and(|lines| lines.push(format!("{line}\n").into_bytes())) {
             metrics::counter!(names::AUDIT_LOST).increment(1);

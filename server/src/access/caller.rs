@@ -13,10 +13,13 @@ use tonic::{Request, Status};
 use transport::SenderCheck;
 use types::{
     AccessRole, Command, KeyRange, Query, Rights, SizeEffect,
-    txn::{Targets, TxnQuery},
+    txn::{Targets, TxnCommand, TxnQuery},
 };
 
-use super::{Access, Rule, audit::Origin};
+use super::{
+    Access, Rule,
+    audit::{Origin, range_target},
+};
 
 pub(crate) struct Caller {
     pub(super) access: Arc<Access>,
@@ -134,7 +137,8 @@ impl Caller {
         })
     }
 
-    /// Returns a command if the caller may use all of its keys.
+    /// Returns a command if the caller may use all of its keys. The deletion of a range of transactional keys goes into the
+    /// audit trail, because it also removes the versions from which a mistake could be undone.
     pub(crate) fn permit_write(
         &self,
         method: &str,
@@ -142,6 +146,21 @@ impl Caller {
         command: convert::Result<Command>,
     ) -> Result<Command, String> {
         let mut command = command.map_err(|error| error.to_string())?;
+        self.check_write(method, has_session, &mut command)?;
+        if let Some(TxnCommand::DeleteRange(range)) = command.txn() {
+            let target = range_target(&range.start_key, &range.end_key);
+            self.access.audit.record_client_change(&self.origin(), method, &target, "requested");
+        }
+        Ok(command)
+    }
+
+    /// Checks that the caller may use all keys of a command, whose open ranges it cuts to those keys.
+    pub(crate) fn check_write(
+        &self,
+        method: &str,
+        has_session: bool,
+        command: &mut Command,
+    ) -> Result<(), String> {
         // With the id of another client's session, it could read that client's answers or suppress its writes.
         if has_session && self.is_limited() {
             let text = "a client that is limited to prefixes has no sessions: connect again".to_owned();
@@ -149,12 +168,12 @@ impl Caller {
         }
         let is_cleanup = command.txn().is_some_and(|command| command.size_effect() != SizeEffect::Writes);
         self.check_lock_resolver(method, is_cleanup)?;
-        if let Command::Txn(command) = &mut command
+        if let Command::Txn(command) = &mut *command
             && let Some(Targets::Ranges(ranges)) = command.targets_mut()
         {
             self.cut(ranges);
         }
-        self.check_keys(method, |on_key, on_range| command.change_keys(on_key, on_range)).map(|()| command)
+        self.check_keys(method, |on_key, on_range| command.change_keys(on_key, on_range))
     }
 
     /// Returns a query if the caller may use all of its keys.

@@ -9,6 +9,7 @@
 mod audit;
 mod caller;
 mod certificates;
+mod quota;
 mod relayed;
 mod rules;
 
@@ -29,7 +30,7 @@ use types::{AccessRole, ClusterSettings, Rights, StoreId};
 
 use self::audit::Audit;
 pub(crate) use self::{
-    audit::{Change, audited},
+    audit::{Change, audited, range_target},
     caller::{Caller, Proof},
     certificates::{load_credentials, watch_files},
     relayed::{pins_target, settings_target},

@@ -1,6 +1,7 @@
 //! Clients that use more than their share, and their effect on others.
 
 mod answers;
+mod audit;
 mod connections;
 mod flood;
 mod pages;

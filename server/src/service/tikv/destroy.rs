@@ -6,17 +6,16 @@ use proto::kvrpcpb as wire;
 use types::{ClusterId, KeyRange, memcomparable::encode_range, txn::TxnCommand};
 
 use super::gate::Gate;
-use crate::{access::Caller, state::State};
+use crate::{
+    access::{Caller, range_target},
+    state::State,
+};
 
 pub(super) const NAME: &str = "unsafe_destroy_range";
 
-const SHOWN_BYTES_MAX: usize = 128;
-
 /// Returns the range of a request, for the audit trail.
 pub(super) fn target(request: &wire::UnsafeDestroyRangeRequest) -> String {
-    let [start, end] = [&request.start_key, &request.end_key]
-        .map(|key| key[..key.len().min(SHOWN_BYTES_MAX)].escape_ascii());
-    format!("keys from \"{start}\" to \"{end}\"")
+    range_target(&request.start_key, &request.end_key)
 }
 
 pub(super) async fn destroy(
@@ -35,7 +34,7 @@ pub(super) async fn destroy(
                 .to_owned(),
         );
     }
-    caller.permit_write(NAME, false, Ok(TxnCommand::DeleteRange(range.clone()).into()))?;
+    caller.check_write(NAME, false, &mut TxnCommand::DeleteRange(range.clone()).into())?;
     encode_range(&mut range);
     let range = range.intersection(&gate.key_mode.txn_range().unwrap_or_default());
     let client = state.client.get().await.map_err(|error| error.to_string())?;
