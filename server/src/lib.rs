@@ -20,6 +20,7 @@ mod book;
 pub mod cli;
 mod clock;
 mod config;
+mod connections;
 mod console;
 mod data_dir;
 mod demo;

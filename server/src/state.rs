@@ -29,6 +29,7 @@ use crate::{
     book::AddressBook,
     clock::SystemClock,
     config::Settings,
+    connections::Connections,
     data_dir::DataDir,
     local_operations::LocalOperations,
     stats::{history::History, sampler::Sampler},
@@ -74,15 +75,21 @@ impl Phase {
         }
     }
 
-    /// Returns the status of a call whose unanswered requests the store has not begun, so that the client may repeat them.
+    /// Returns the status of a call that the store does not take in this phase.
     pub(crate) fn refusal(self) -> Status {
-        let mut status = Status::unavailable(format!("the store {}", self.text()));
-        status.metadata_mut().insert(proto::NOT_BEGUN, 1.into());
+        let mut status = not_begun(self.text());
         if matches!(self, Phase::Opening | Phase::Starting) {
             status.metadata_mut().insert(proto::OPENING, 1.into());
         }
         status
     }
+}
+
+/// Returns the status of a call whose unanswered requests the store has not begun, so that the client may repeat them.
+pub(crate) fn not_begun(condition: &str) -> Status {
+    let mut status = Status::unavailable(format!("the store {condition}"));
+    status.metadata_mut().insert(proto::NOT_BEGUN, 1.into());
+    status
 }
 
 pub(crate) struct State {
@@ -97,6 +104,7 @@ pub(crate) struct State {
     pub(crate) clock: Arc<SystemClock>,
     pub(crate) book: Arc<AddressBook>,
     pub(crate) access: Arc<Access>,
+    pub(crate) connections: Arc<Connections>,
     pub(crate) exporter: Exporter,
     pub(crate) journal: Journal,
     pub(crate) sampler: Mutex<Sampler>,
@@ -157,6 +165,7 @@ impl State {
         credentials: Credentials,
         (exporter, journal): (Exporter, Journal),
         data_dir: DataDir,
+        connections: Arc<Connections>,
     ) -> (Arc<State>, mpsc::Receiver<InitRequest>) {
         // Further calls of `init` wait until there is room.
         let (init, requests) = mpsc::channel(16);
@@ -177,6 +186,7 @@ impl State {
             access: Arc::new(Access::new(&data_dir.audit(), Arc::clone(&book))),
             data_dir: Arc::new(data_dir),
             book,
+            connections,
             exporter,
             journal,
             sampler: Mutex::default(),

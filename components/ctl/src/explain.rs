@@ -48,6 +48,11 @@ const ENTRIES: &[Entry] = &[
         remedy: "To see the difference: sheaf store show ID",
     },
     Entry {
+        word: "connections",
+        meaning: "A store is near its limit of connections, or one host holds much of its memory for requests and answers. At the limit the store closes connections of the host with the most, idle ones first.",
+        remedy: "Look for leaked clients or unread answers on the host that `sheaf check` names. If the load is intended, raise memory_limit and the limit of open files (`ulimit -n`, LimitNOFILE=).",
+    },
+    Entry {
         word: "contention",
         meaning: "Many transactions contend for the same keys. They wait for one another, or abort and retry.",
         remedy: "To see the keys: sheaf lock list --older-than 0s. Spread such a key over several, or lock it before reading it.",

@@ -95,11 +95,11 @@ impl Account {
         }
     }
 
-    /// Returns the eighths of the limit that the account itself may reach, unless it holds a single reservation.
-    fn own_eighths(self) -> u64 {
+    /// Returns the sixteenths of the limit that the account itself may reach, unless it holds a single reservation.
+    fn own_sixteenths(self) -> u64 {
         match self {
-            Account::Requests => 1,
-            Account::Answers => 2,
+            Account::Requests => 3,
+            Account::Answers => 4,
             Account::Proposals
             | Account::Control
             | Account::Entries
@@ -107,7 +107,7 @@ impl Account {
             | Account::Reread
             | Account::SnapshotsSent
             | Account::SnapshotsReceived
-            | Account::Transport => 8,
+            | Account::Transport => 16,
         }
     }
 
@@ -176,6 +176,12 @@ impl Ledger {
     #[must_use]
     pub fn limit_bytes(&self) -> u64 {
         self.limit_bytes
+    }
+
+    /// Returns the bytes that an account may have, unless it holds a single reservation.
+    #[must_use]
+    pub fn account_limit_bytes(&self, account: Account) -> u64 {
+        self.limit_bytes / 8 * account.own_sixteenths() / 2
     }
 
     /// Returns the size for the slices of a long task: the wanted one, or less if the limit is small.
@@ -253,7 +259,7 @@ impl Ledger {
 
     /// Adds to a reservation that has `reserved_bytes` already.
     fn try_add(&self, account: Account, reserved_bytes: u64, bytes: u64) -> bool {
-        let own_ceiling = self.limit_bytes / 8 * account.own_eighths();
+        let own_ceiling = self.account_limit_bytes(account);
         let own = &self.accounts[account.place()];
         let is_allowed = |own| own == reserved_bytes + bytes || own <= own_ceiling;
         let is_added = add_within(own, bytes, is_allowed) && {
@@ -399,11 +405,11 @@ mod tests {
     #[test]
     fn clients_that_stand_still_leave_room_for_writes() {
         let ledger = Ledger::new(800);
-        let requests = ledger.reserve(Account::Requests, 100).expect("an eighth");
+        let requests = ledger.reserve(Account::Requests, 150).expect("three sixteenths");
         assert!(ledger.reserve(Account::Requests, 1).is_none());
         let answers = ledger.reserve(Account::Answers, 200).expect("a quarter");
         assert!(ledger.reserve(Account::Answers, 1).is_none());
-        let write = ledger.reserve(Account::Proposals, 100).expect("the last eighth of the half");
+        let write = ledger.reserve(Account::Proposals, 50).expect("the rest of the half");
         drop((requests, answers, write));
         let mut large = ledger.reserve(Account::Answers, 400).expect("a single one may be larger");
         assert!(large.grow(300), "also when it grows");

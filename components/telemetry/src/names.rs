@@ -176,7 +176,8 @@ metrics! {
     SERVER_REFUSED = "sheaf_server_refused_total", Counter, ["error"], "Client requests that were answered with an error.";
     SERVER_OVERLOADED = "sheaf_server_overload_refusals_total", Counter, [], "Requests and connections that were refused because a limit of this store was reached.";
     SERVER_CONNECTIONS = "sheaf_server_connections", Gauge, [], "Open connections of clients, other stores and operators.";
-    SERVER_CONNECTIONS_REFUSED = "sheaf_server_connections_refused_total", Counter, [], "Connections that were refused because of the limit of open files.";
+    SERVER_CONNECTIONS_REFUSED = "sheaf_server_connections_refused_total", Counter, [], "Connections that were refused because the store was at its limit of connections.";
+    SERVER_CONNECTIONS_EVICTED = "sheaf_server_connections_evicted_total", Counter, [], "Connections of the host with the most that were closed for new ones.";
     ACCESS_REFUSED = "sheaf_access_refused_total", Counter, ["reason"], "Connections and requests that this store refused because of their certificate or role.";
     TLS_HANDSHAKES = "sheaf_tls_handshakes_total", Counter, ["kind"], "Completed handshakes with callers: full or resumed.";
     TLS_RELOADS = "sheaf_tls_reloads_total", Counter, ["result"], "Changes of the certificate files, which this store accepted or refused.";

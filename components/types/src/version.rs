@@ -79,6 +79,8 @@ pub enum Feature {
     ForcedConflicts,
     /// The unreachable stores in a store's report, and the missing witnesses in its vitals.
     LinkReports,
+    /// The connections in a store's vitals, with the callers that take the most.
+    ConnectionReports,
     /// The message in which a follower names the expired or deleted keys that slow its scans.
     DeadRowReports,
     /// The stores that a region with pinned replicas had before it got more.
@@ -130,6 +132,7 @@ impl Feature {
             | Feature::EmptyKey
             | Feature::ForcedConflicts
             | Feature::LinkReports
+            | Feature::ConnectionReports
             | Feature::DeadRowReports
             | Feature::PinnedStores
             | Feature::FollowerReads

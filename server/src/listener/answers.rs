@@ -155,6 +155,7 @@ impl LeavingBody {
     }
 
     fn next_piece(&mut self) -> Frame<Bytes> {
+        self.memory.usage.on_answer();
         let piece_bytes = self.rest.len().min(PIECE_BYTES_MAX);
         Frame::data(self.rest.split_to(piece_bytes))
     }
@@ -237,12 +238,17 @@ mod tests {
     use futures::{FutureExt, future::poll_fn};
 
     use super::*;
-    use crate::state::LedgerSlot;
+    use crate::{connections::Usage, state::LedgerSlot};
 
     /// Returns an answer of three pieces.
     fn answer(unread: &Arc<Unread>) -> LeavingBody {
         let body = Body::from(vec![7; 3 * PIECE_BYTES_MAX]);
-        LeavingBody::new(body, ConnectionMemory::new(LedgerSlot::default()), Arc::clone(unread), None)
+        LeavingBody::new(
+            body,
+            ConnectionMemory::new(LedgerSlot::default(), Usage::new(Arc::default(), 0)),
+            Arc::clone(unread),
+            None,
+        )
     }
 
     /// Takes the next piece, as the network does when the client has read the last one.

@@ -10,7 +10,7 @@ use std::{
 use net::Stream;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-use super::connections::Connection;
+use crate::connections::Connection;
 
 /// Bytes that show the protocol of the other side: the preface of HTTP/2 has as many. Shorter requests of HTTP/1.1 are answered at
 /// once.

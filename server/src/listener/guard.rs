@@ -27,13 +27,13 @@ use tower::Service;
 
 use super::{
     answers::{Admitted, LeavingBody, Unread, correct_status},
-    connections::{CallerKind, Connection},
     memory::ConnectionMemory,
     requests::{ArrivingBody, Messages},
     rewrite::{Form, RewrittenBody, UNPACKER_BYTES},
 };
 use crate::{
     access::{Caller, Change, Rule},
+    connections::{CallerKind, Connection},
     state::State,
 };
 
@@ -114,7 +114,7 @@ impl Guard {
         if self.connection.admits(caller_kind_of(request.method(), request.uri().path())) {
             return None;
         }
-        let text = "the store has as many connections of clients as its limit of open files allows";
+        let text = "the store has as many connections of clients as its open files and its memory allow";
         Some(Status::unavailable(text).into_http())
     }
 
@@ -130,6 +130,9 @@ impl Guard {
         if request.uri().path().starts_with(TRANSPORT) {
             let check = caller().sender_check(request.uri().path().to_owned());
             request.extensions_mut().insert(check);
+        }
+        if request.uri().path() == LANE {
+            self.connection.on_lane();
         }
         if request.uri().path() == LANE || request.headers().contains_key(proto::WANTS_PROGRESS) {
             request.extensions_mut().insert(self.connection.meter.clone());
@@ -205,8 +208,10 @@ where
         let change = self.introduce(&mut request, rule);
         let (answering, cluster_id) = (self.router.call(request), self.cluster_id());
         let (memory, unread) = (Arc::clone(&self.memory), Arc::clone(&self.unread));
+        let call = self.connection.usage.begin_call();
         answering
             .map(move |answer| {
+                drop(call);
                 answer.map(|mut response: Response| {
                     correct_status(response.headers_mut());
                     if let Some(id) = cluster_id {

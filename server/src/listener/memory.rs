@@ -1,19 +1,30 @@
 //! The memory of one connection's requests and answers on their way, and the number of its pending requests.
 //!
 //! Each connection may use a little memory without a reservation, so that small requests pass whatever others do. It reserves more in
-//! the store's ledger, and only a part of that.
+//! the store's ledger, and only a part of that. All connections of one host have a limit too, so that a client cannot take an
+//! account for itself by opening more of them.
 
 use std::sync::{
     Arc,
     atomic::{AtomicU64, AtomicUsize, Ordering},
 };
 
-use store::{Account, Reservation};
+use store::{Account, Ledger, Reservation};
 
-use crate::state::LedgerSlot;
+use super::STREAM_WINDOW_BYTES;
+use crate::{
+    connections::{OWN_BYTES_MIN, Usage},
+    state::LedgerSlot,
+};
 
 /// Bytes that a connection may use without a reservation: a batch of small requests, and its answers.
 const OWN_BYTES_MAX: usize = 256 << 10;
+
+/// The most connections of one host that get so much. Further ones get [`OWN_BYTES_MIN`].
+const LARGE_CONNECTIONS_MAX: usize = 64;
+
+/// The part of the ledger's limit that a host must leave to others, in each account.
+const OTHERS_PART: u64 = 16;
 
 /// The part of the ledger's limit that one connection may reserve. A single request or answer may take more.
 const LEDGER_PART: u64 = 8;
@@ -23,8 +34,11 @@ pub(crate) struct ConnectionMemory {
     ledger: LedgerSlot,
     own_bytes: AtomicUsize,
     reserved_bytes: AtomicU64,
-    pending_count: AtomicUsize,
+    pub(crate) usage: Arc<Usage>,
 }
+
+/// A stream that waits for memory. It counts for its host until this is dropped.
+pub(super) struct Stall(Arc<Usage>);
 
 /// The requests of one call or stream that have no answer yet. They count for their connection until this is dropped.
 pub(crate) struct PendingRequests {
@@ -41,9 +55,9 @@ pub(crate) struct HeldBytes {
 }
 
 impl ConnectionMemory {
-    pub(super) fn new(ledger: LedgerSlot) -> Arc<ConnectionMemory> {
+    pub(super) fn new(ledger: LedgerSlot, usage: Arc<Usage>) -> Arc<ConnectionMemory> {
         let (own_bytes, reserved_bytes) = (AtomicUsize::new(0), AtomicU64::new(0));
-        Arc::new(ConnectionMemory { ledger, own_bytes, reserved_bytes, pending_count: AtomicUsize::new(0) })
+        Arc::new(ConnectionMemory { ledger, own_bytes, reserved_bytes, usage })
     }
 
     pub(crate) fn hold(self: &Arc<Self>, account: Account) -> HeldBytes {
@@ -58,17 +72,28 @@ impl ConnectionMemory {
     }
 
     fn take_own(&self, bytes: usize) -> bool {
-        let add = |own: usize| own.checked_add(bytes).filter(|own| *own <= OWN_BYTES_MAX);
+        let own_max =
+            if self.usage.earlier_count < LARGE_CONNECTIONS_MAX { OWN_BYTES_MAX } else { OWN_BYTES_MIN };
+        let add = |own: usize| own.checked_add(bytes).filter(|own| *own <= own_max);
         self.own_bytes.fetch_update(Ordering::AcqRel, Ordering::Acquire, add).is_ok()
     }
 
-    /// Counts bytes before their reservation. Returns `false` if the connection would exceed its part.
-    fn take_part(&self, bytes: u64, part_bytes: u64) -> bool {
-        let add = |reserved: u64| {
-            let sum = reserved.checked_add(bytes)?;
-            (reserved == 0 || sum <= part_bytes).then_some(sum)
-        };
-        self.reserved_bytes.fetch_update(Ordering::AcqRel, Ordering::Acquire, add).is_ok()
+    /// Counts bytes before their reservation. Returns `false` if the connection or its host would exceed its part.
+    fn take_parts(&self, ledger: &Ledger, account: Account, bytes: u64) -> bool {
+        if !add_within(&self.reserved_bytes, bytes, ledger.limit_bytes() / LEDGER_PART) {
+            return false;
+        }
+        let host_max = ledger.account_limit_bytes(account) - ledger.limit_bytes() / OTHERS_PART;
+        let is_taken = add_within(self.usage.host.reserved(account), bytes, host_max);
+        if !is_taken {
+            self.reserved_bytes.fetch_sub(bytes, Ordering::AcqRel);
+        }
+        is_taken
+    }
+
+    fn release_parts(&self, account: Account, bytes: u64) {
+        self.reserved_bytes.fetch_sub(bytes, Ordering::AcqRel);
+        self.usage.host.reserved(account).fetch_sub(bytes, Ordering::AcqRel);
     }
 }
 
@@ -79,17 +104,17 @@ impl PendingRequests {
 
     pub(crate) fn add(&self, count: usize) {
         self.count.fetch_add(count, Ordering::AcqRel);
-        self.memory.pending_count.fetch_add(count, Ordering::AcqRel);
+        self.memory.usage.pending_count.fetch_add(count, Ordering::AcqRel);
     }
 
     pub(crate) fn remove(&self, count: usize) {
         self.count.fetch_sub(count, Ordering::AcqRel);
-        self.memory.pending_count.fetch_sub(count, Ordering::AcqRel);
+        self.memory.usage.pending_count.fetch_sub(count, Ordering::AcqRel);
     }
 
     /// Returns whether the whole connection is light, even with `new_count` further requests.
     pub(crate) fn is_light_with(&self, new_count: usize) -> bool {
-        store::is_light_client(self.memory.pending_count.load(Ordering::Acquire) + new_count)
+        store::is_light_client(self.memory.usage.pending_count.load(Ordering::Acquire) + new_count)
     }
 }
 
@@ -108,14 +133,21 @@ impl HeldBytes {
             return true;
         }
         let Some(ledger) = self.memory.ledger.get() else { return true };
-        if !self.memory.take_part(bytes as u64, ledger.limit_bytes() / LEDGER_PART) {
+        if !self.memory.take_parts(ledger, self.account, bytes as u64) {
             return false;
         }
         let is_reserved = self.reservation.get_or_insert_with(|| ledger.empty(self.account)).grow(bytes);
         if !is_reserved {
-            self.memory.reserved_bytes.fetch_sub(bytes as u64, Ordering::AcqRel);
+            self.memory.release_parts(self.account, bytes as u64);
         }
         is_reserved
+    }
+
+    /// Lets a stream wait for memory. Returns `None` if the windows of the host's waiting streams would exceed `memory_limit`.
+    pub(super) fn stall(&self) -> Option<Stall> {
+        let (usage, ledger) = (&self.memory.usage, self.memory.ledger.get()?);
+        let count_max = ledger.limit_bytes() / u64::from(STREAM_WINDOW_BYTES);
+        add_within(&usage.host.stalled_count, 1, count_max).then(|| Stall(Arc::clone(usage)))
     }
 
     /// Releases bytes, reserved ones first, so that an idle connection has no reservation.
@@ -124,7 +156,7 @@ impl HeldBytes {
         if let Some(reservation) = &mut self.reservation {
             let given_back = reservation.bytes().min(left as u64);
             reservation.shrink_to(reservation.bytes() - given_back);
-            self.memory.reserved_bytes.fetch_sub(given_back, Ordering::AcqRel);
+            self.memory.release_parts(self.account, given_back);
             left -= usize::try_from(given_back).unwrap_or(left);
         }
         let own_bytes = left.min(self.own_bytes);
@@ -133,11 +165,23 @@ impl HeldBytes {
     }
 }
 
+impl Drop for Stall {
+    fn drop(&mut self) {
+        self.0.host.stalled_count.fetch_sub(1, Ordering::AcqRel);
+    }
+}
+
+/// Adds to a sum that is zero, or stays within its limit. Returns whether it has.
+fn add_within(sum: &AtomicU64, amount: u64, limit: u64) -> bool {
+    let add = |old: u64| old.checked_add(amount).filter(|new| old == 0 || *new <= limit);
+    sum.fetch_update(Ordering::AcqRel, Ordering::Acquire, add).is_ok()
+}
+
 #[cfg(test)]
 impl ConnectionMemory {
     /// Makes an account for tests, at a store with this `memory_limit`.
     pub(crate) fn for_tests(limit_bytes: u64) -> Arc<ConnectionMemory> {
-        ConnectionMemory::new(Arc::new(store::Ledger::new(limit_bytes).into()))
+        ConnectionMemory::new(Arc::new(Ledger::new(limit_bytes).into()), Usage::new(Arc::default(), 0))
     }
 }
 
@@ -172,14 +216,14 @@ mod tests {
 
     #[test]
     fn small_requests_pass_whatever_others_hold() {
-        let ledger = store::Ledger::new(8 << 20);
+        let ledger = Ledger::new(8 << 20);
         let slot: LedgerSlot = Arc::new(Arc::clone(&ledger).into());
-        let greedy = ConnectionMemory::new(Arc::clone(&slot));
+        let greedy = ConnectionMemory::new(Arc::clone(&slot), Usage::new(Arc::default(), 0));
         let (mut first, mut second) = (greedy.hold(Account::Answers), greedy.hold(Account::Answers));
         assert!(first.grow(4 << 20), "a single answer may be larger than a connection's part");
         assert!(!second.grow(1 << 20));
         assert!(second.grow(1 << 10), "it has room of its own");
-        let light = ConnectionMemory::new(slot);
+        let light = ConnectionMemory::new(slot, Usage::new(Arc::default(), 0));
         let mut small = light.hold(Account::Answers);
         assert!(small.grow(OWN_BYTES_MAX));
         assert!(!small.grow(1), "the account is full");
@@ -189,5 +233,26 @@ mod tests {
         assert_eq!(ledger.reserved_bytes(), 0);
         assert_eq!(greedy.reserved_bytes.load(Ordering::Acquire), 0);
         assert_eq!(greedy.own_bytes.load(Ordering::Acquire), 0);
+    }
+
+    #[test]
+    fn a_host_with_many_connections_leaves_memory_to_others() {
+        for (account, part_mib) in [(Account::Requests, 8), (Account::Answers, 12)] {
+            let other = ConnectionMemory::for_tests(64 << 20);
+            let host = Arc::default();
+            let connect =
+                |at| ConnectionMemory::new(Arc::clone(&other.ledger), Usage::new(Arc::clone(&host), at));
+            let mut held: Vec<_> = (0..100).map(|at| connect(at).hold(account)).collect();
+            assert_eq!(held.iter_mut().map(|it| usize::from(it.grow(1 << 20))).sum::<usize>(), part_mib);
+            assert!(held[99].grow(OWN_BYTES_MIN) && !held[99].grow(1));
+            let stalls: Vec<_> = held.iter().filter_map(HeldBytes::stall).collect();
+            assert_eq!(stalls.len(), 16);
+            assert!(other.hold(account).grow(4 << 20) && other.hold(account).stall().is_some());
+            drop((held, stalls));
+            assert_eq!(
+                [host.reserved(account), &host.stalled_count].map(|it| it.load(Ordering::Acquire)),
+                [0, 0]
+            );
+        }
     }
 }

@@ -1,7 +1,6 @@
 //! The one port of a store: gRPC over HTTP/2, and pages over HTTP/1.1.
 
 mod answers;
-mod connections;
 mod first_bytes;
 mod guard;
 mod handshake;
@@ -27,16 +26,18 @@ use tokio::{
     net::{TcpListener, TcpSocket, TcpStream, lookup_host},
     runtime::Handle,
     task::JoinSet,
-    time::timeout,
+    time::{sleep, timeout},
 };
 
 pub(crate) use self::{
     answers::Admitted,
-    connections::Connections,
     memory::{ConnectionMemory, HeldBytes, PendingRequests},
 };
-use self::{answers::Unread, connections::Connection, first_bytes::FirstBytes, guard::Guard};
-use crate::state::{Phase, State};
+use self::{answers::Unread, first_bytes::FirstBytes, guard::Guard};
+use crate::{
+    connections::{Connection, Usage},
+    state::{Phase, State},
+};
 
 /// The most bytes in flight in one stream, of another store's lane or of a client's batches. They are in memory before they are
 /// counted. A gigabit link sends them in 30 ms.
@@ -78,6 +79,9 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// The time after GOAWAY in which calls may end. The streams of timestamps and lanes never end by themselves.
 const CLOSE_TIMEOUT: Duration = Duration::from_millis(300);
 
+/// The most times that an evicted connection gets that time again, while its client waits for answers.
+const CLOSE_EXTENSIONS_MAX: usize = 9;
+
 /// Listens at the first address of `host:port` that this machine has. `[::]` means all addresses, also without IPv6.
 pub(crate) async fn bind(address: &str) -> io::Result<TcpListener> {
     let listen = |address: SocketAddr| {
@@ -99,28 +103,26 @@ pub(crate) async fn bind(address: &str) -> io::Result<TcpListener> {
     bound
 }
 
-/// Accepts connections, as many at one time as `connections` allows. Returns when the store has closed them all.
-pub(crate) async fn serve(
-    listener: TcpListener,
-    router: Router,
-    connections: Arc<Connections>,
-    state: Arc<State>,
-    handshakes: Handle,
-) {
+/// Accepts connections, as many at one time as the limit allows. Returns when the store has closed them all.
+pub(crate) async fn serve(listener: TcpListener, router: Router, state: Arc<State>, handshakes: Handle) {
     let (mut open, mut closing) = (JoinSet::new(), pin!(state.reached(Phase::Closing)));
     loop {
+        // An evicted connection keeps its file until it has closed. New ones wait in the backlog meanwhile.
+        let has_file = open.len() <= state.connections.open_max;
         let accepted = tokio::select! {
-            accepted = listener.accept() => accepted,
+            accepted = listener.accept(), if has_file => accepted,
             Some(_) = open.join_next() => continue,
             () = &mut closing => break,
         };
         match accepted {
-            Ok(accepted) => {
+            Ok((stream, address)) => {
+                // A listener for both families sees an address of IPv4 as one of IPv6.
+                let address = SocketAddr::new(address.ip().to_canonical(), address.port());
                 // Without a place the stream is closed at once, so that its file is free again.
-                if let Some(connection) = Connections::open(&connections) {
+                if let Some(connection) = state.connections.open(address.ip()) {
                     open.spawn(serve_connection(
-                        accepted,
-                        Arc::new(connection),
+                        (stream, address),
+                        connection,
                         router.clone(),
                         Arc::clone(&state),
                         handshakes.clone(),
@@ -129,7 +131,7 @@ pub(crate) async fn serve(
             }
             Err(error) => {
                 tracing::warn!(name: telemetry::THROTTLED, error = %error, "a connection was not accepted");
-                tokio::time::sleep(ACCEPT_PAUSE).await;
+                sleep(ACCEPT_PAUSE).await;
             }
         }
     }
@@ -141,42 +143,25 @@ pub(crate) async fn serve(
 
 async fn serve_connection(
     (stream, address): (TcpStream, SocketAddr),
-    connection: Arc<Connection>,
+    mut connection: Connection,
     router: Router,
     state: Arc<State>,
     handshakes: Handle,
 ) {
-    // A listener for both families sees an address of IPv4 as one of IPv6.
-    let address = SocketAddr::new(address.ip().to_canonical(), address.port());
-    let mut not_admitted = pin!(connection.not_admitted());
+    let usage = Arc::clone(&connection.usage);
+    let mut admission = pin!(sleep(connection.admission_timeout()));
     let greeted = tokio::select! {
         greeted = handshake::greet(&state, &handshakes, stream, address) => greeted,
-        () = &mut not_admitted => None,
+        () = &mut admission => None,
+        () = usage.evicted() => None,
     };
     let Some(handshake::Greeted { stream, caller, chain }) = greeted else { return };
-    let memory = ConnectionMemory::new(Arc::clone(&state.ledger));
-    let mut builder = Builder::new(TokioExecutor::new());
-    builder
-        .http2()
-        .timer(TokioTimer::new())
-        .initial_stream_window_size(STREAM_WINDOW_BYTES)
-        .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
-        .max_concurrent_streams(STREAMS_MAX)
-        .max_frame_size(FRAME_BYTES_MAX)
-        .max_send_buf_size(SEND_BUFFER_BYTES)
-        .keep_alive_interval(PING_INTERVAL)
-        .keep_alive_timeout(PING_TIMEOUT);
     if caller.is_welcome() {
-        // Calls that time out during a pause of the store arrive together with their cancellation. The default closes the
-        // connection after 20 of them, and so fails the calls that still wait.
-        builder.http2().max_pending_accept_reset_streams(STREAMS_MAX as usize);
-    } else {
-        builder
-            .http2()
-            .max_concurrent_streams(STRANGER_STREAMS_MAX)
-            .initial_connection_window_size(STRANGER_WINDOW_BYTES);
+        connection.welcome(caller.certificate().map(|certificate| certificate.name.clone()));
     }
-    builder.http1().timer(TokioTimer::new()).header_read_timeout(HEAD_TIMEOUT);
+    let connection = Arc::new(connection);
+    let memory = ConnectionMemory::new(Arc::clone(&state.ledger), Arc::clone(&usage));
+    let builder = builder(caller.is_welcome());
     let stream = FirstBytes::new(connection.meter.clone().attach(stream, None), Arc::clone(&connection));
     let unread = Arc::new(Unread::default());
     let guard = Guard::new(
@@ -192,8 +177,15 @@ async fn serve_connection(
             ended = served.as_mut() => return ended,
             // GOAWAY tells the client which of its calls were not accepted, so that it can repeat them elsewhere.
             () = state.reached(Phase::Closing) => served.as_mut().graceful_shutdown(),
+            () = usage.evicted() => served.as_mut().graceful_shutdown(),
         }
         served.await
+    };
+    let not_admitted = async {
+        admission.await;
+        if connection.is_admitted() {
+            std::future::pending::<()>().await;
+        }
     };
     tokio::select! {
         ended = serving => {
@@ -202,7 +194,46 @@ async fn serve_connection(
             }
         }
         () = handshake::lapsed(&state, &caller, &chain) => tracing::debug!("a connection has lost its rights"),
+        () = after_eviction(&usage) => tracing::debug!("closed an evicted connection"),
         () = not_admitted => tracing::debug!("closed a connection that sent no request"),
         () = unread.timed_out() => tracing::debug!("a connection was closed whose client does not read its answers"),
+    }
+}
+
+fn builder(is_welcome: bool) -> Builder<TokioExecutor> {
+    let mut builder = Builder::new(TokioExecutor::new());
+    builder
+        .http2()
+        .timer(TokioTimer::new())
+        .initial_stream_window_size(STREAM_WINDOW_BYTES)
+        .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
+        .max_concurrent_streams(STREAMS_MAX)
+        .max_frame_size(FRAME_BYTES_MAX)
+        .max_send_buf_size(SEND_BUFFER_BYTES)
+        .keep_alive_interval(PING_INTERVAL)
+        .keep_alive_timeout(PING_TIMEOUT);
+    if is_welcome {
+        // Calls that time out during a pause of the store arrive together with their cancellation. The default closes the
+        // connection after 20 of them, and so fails the calls that still wait.
+        builder.http2().max_pending_accept_reset_streams(STREAMS_MAX as usize);
+    } else {
+        builder
+            .http2()
+            .max_concurrent_streams(STRANGER_STREAMS_MAX)
+            .initial_connection_window_size(STRANGER_WINDOW_BYTES);
+    }
+    builder.http1().timer(TokioTimer::new()).header_read_timeout(HEAD_TIMEOUT);
+    builder
+}
+
+/// Returns when an evicted connection has had the time to send its last answers.
+async fn after_eviction(usage: &Usage) {
+    usage.evicted().await;
+    for _ in 0..=CLOSE_EXTENSIONS_MAX {
+        let was_busy = usage.is_busy();
+        sleep(CLOSE_TIMEOUT).await;
+        if !was_busy && !usage.is_busy() {
+            return;
+        }
     }
 }

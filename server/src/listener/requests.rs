@@ -15,7 +15,7 @@ use tokio::time::{Sleep, sleep};
 use tonic::Status;
 use transport::REQUEST_BYTES_MAX;
 
-use super::memory::HeldBytes;
+use super::memory::{HeldBytes, Stall};
 
 /// The longest time in which a request, or a stream's message, must be complete or bring this many further bytes.
 const ARRIVAL_TIMEOUT: Duration = Duration::from_secs(10);
@@ -56,7 +56,7 @@ enum Kept {
     /// then.
     Last(Bytes),
     /// The beginning of a message for which there is no room.
-    Unreserved { bytes: Bytes, message_bytes: usize, pause: Pin<Box<Sleep>> },
+    Unreserved { bytes: Bytes, message_bytes: usize, pause: Pin<Box<Sleep>>, stall: Stall },
 }
 
 /// The position of the next byte in its message.
@@ -110,13 +110,15 @@ where
         if is_counted || self.reserve(message_bytes) {
             return Ok(Some(bytes));
         }
-        if self.messages == Messages::One {
+        let stall = if self.messages == Messages::Many { self.held.stall() } else { None };
+        let Some(stall) = stall else {
             let text =
                 format!("the store is busy: it has no memory for a request of {message_bytes} bytes now");
             crate::stats::refusals::count_overload(1);
             return Err(Status::unavailable(text));
-        }
-        self.kept = Some(Kept::Unreserved { bytes, message_bytes, pause: Box::pin(sleep(ROOM_PAUSE)) });
+        };
+        self.kept =
+            Some(Kept::Unreserved { bytes, message_bytes, pause: Box::pin(sleep(ROOM_PAUSE)), stall });
         Ok(None)
     }
 
@@ -138,14 +140,14 @@ where
                     Poll::Pending
                 }
             },
-            Kept::Unreserved { bytes, message_bytes, mut pause } => {
+            Kept::Unreserved { bytes, message_bytes, mut pause, stall } => {
                 while pause.as_mut().poll(context).is_ready() {
                     if self.reserve(message_bytes) {
                         return Poll::Ready(Ok(bytes));
                     }
                     pause = Box::pin(sleep(ROOM_PAUSE));
                 }
-                self.kept = Some(Kept::Unreserved { bytes, message_bytes, pause });
+                self.kept = Some(Kept::Unreserved { bytes, message_bytes, pause, stall });
                 Poll::Pending
             }
         }

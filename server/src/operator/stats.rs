@@ -84,6 +84,11 @@ pub(crate) fn vitals(state: &State, running: &Running, request: VitalsRequest) -
     let sizes = if request.has_sizes { estimates(running) } else { Vec::new() };
     let (oldest_lock_ts, oldest_lock_age) = state.oldest_lock.lock().unwrap_or_default();
     let clock_leads = leads_of(running.store.clock_leads());
+    let connections = running
+        .store
+        .cluster_version()
+        .has(types::Feature::ConnectionReports)
+        .then(|| state.connections.report());
     let sampler = state.sampler.lock();
     Vitals {
         store_id: running.ident.store_id.0,
@@ -107,6 +112,7 @@ pub(crate) fn vitals(state: &State, running: &Running, request: VitalsRequest) -
             .filter_map(|(name, text)| Some((name.to_owned(), text?.to_owned())))
             .collect(),
         certificate,
+        connections,
         applied_index: running.store.region(RegionId(request.region_id)).map(|region| region.applied.index.0),
         metrics,
         store: Some(state.record(running.ident.store_id, running.ident.incarnation, 0).into()),

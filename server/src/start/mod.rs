@@ -29,11 +29,11 @@ use transport::Credentials;
 use crate::{
     access,
     config::{Settings, misspelt_variables},
+    connections::Connections,
     data_dir::DataDir,
     exit,
     failure::{Code, Failure, Result},
-    listener::{self, Connections},
-    lock_resolver,
+    listener, lock_resolver,
     log::{Log, last_words},
     operator, service, spool,
     state::{Phase, State},
@@ -110,23 +110,19 @@ async fn run(
 ) -> Result<()> {
     let began = Instant::now();
     let path = data_path(&settings)?.to_owned();
-    let connections_max = open_files::check(&settings.engines)?;
+    let connections =
+        Connections::new(open_files::check(&settings.engines)?, settings.store.memory_limit_bytes);
     let stop = stop::Signals::listen(ends_with_parent)?;
     let credentials = access::load_credentials(&settings)?;
     let listener = bind(&settings, &credentials).await?;
     let address = advertised(&settings, &listener)?;
     let data_dir = DataDir::open(&path)?;
     data_dir.make_private();
-    let (state, requests) = State::new(settings, address, commit, credentials, telemetry, data_dir);
+    let (state, requests) =
+        State::new(settings, address, commit, credentials, telemetry, data_dir, connections);
     let stores = service::Services::new(&state);
-    let connections = Connections::new(connections_max);
-    let listening = tokio::spawn(listener::serve(
-        listener,
-        stores.router(&state),
-        connections,
-        Arc::clone(&state),
-        handshakes,
-    ));
+    let listening =
+        tokio::spawn(listener::serve(listener, stores.router(&state), Arc::clone(&state), handshakes));
     if let Some(tls) = state.credentials.tls() {
         tokio::spawn(access::watch_files(Arc::clone(tls)));
     }

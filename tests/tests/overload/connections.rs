@@ -5,8 +5,9 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use futures::future::try_join_all;
 use rustix::process::Signal;
-use tests::{Cluster, Options, eventually};
+use tests::{Cluster, Options, eventually, unary};
 use tokio::{io::AsyncReadExt, net::TcpStream, time::timeout};
+use tonic::transport::Endpoint;
 
 use super::watch::{Watch, small_stores};
 
@@ -61,4 +62,35 @@ async fn connections_wait_for_a_store_that_accepts_none() -> Result<()> {
     connected.context("the kernel has dropped connections")??;
     cluster.client().await?.put("key", "value").await?;
     Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_host_that_leaks_connections_is_named_and_keeps_no_client_out() -> Result<()> {
+    // That leaves 163 places for clients.
+    let launcher = ["sh", "-c", "ulimit -n 512 && exec \"$@\"", "sh"].map(str::to_owned).to_vec();
+    let cluster = Cluster::start(Options { launcher, stores: 1, ..Options::default() }).await?;
+    let leaky = Endpoint::new(format!("http://{}", cluster.addresses()[0]))?
+        .local_address(Some([127, 0, 0, 9].into()));
+    let mut leaked = Vec::new();
+    for count in 1..=250 {
+        let channel = leaky.connect_lazy();
+        drop(unary(&channel, "/pdpb.PD/GetMembers", "").await);
+        leaked.push(channel);
+        if count == 130 {
+            let found = cluster.json("check --only stores", 11).await?.to_string();
+            ensure!(found.contains("127.0.0.9 has 130 of them"), "{found}");
+        }
+    }
+    let mut others = Vec::new();
+    for _ in 0..40 {
+        let channel = cluster.channel(0).await?;
+        unary(&channel, "/pdpb.PD/GetMembers", "").await?;
+        others.push(channel);
+    }
+    cluster.client().await?.put("key", "value").await?;
+    eventually("the log to name the host", CLOSED_WITHIN, async || {
+        ensure!(cluster.log(0).contains("connections of 127.0.0.9 are closed"));
+        Ok(())
+    })
+    .await
 }

@@ -25,6 +25,7 @@ pub(super) const DOWN: Kind = ("down", Topic::Stores, Wrong);
 pub(super) const DRAINING: Kind = ("draining", Topic::Stores, Wrong);
 pub(super) const UNFIT: Kind = ("unfit", Topic::Stores, Wrong);
 pub(super) const OVERLOADED: Kind = ("overloaded", Topic::Stores, Wrong);
+pub(super) const CONNECTIONS: Kind = ("connections", Topic::Stores, Soon);
 pub(super) const BROKEN_LINK: Kind = ("broken-link", Topic::Stores, Wrong);
 pub(super) const NO_WITNESS: Kind = ("no-witness", Topic::Stores, Wrong);
 pub(super) const DAMAGED: Kind = ("damaged", Topic::Disk, Wrong);

@@ -1,6 +1,7 @@
 //! `sheaf check`: everything that needs attention, each with its next step. `speed.rs` finds the limit of a slow cluster.
 
 mod clocks;
+mod connections;
 pub(crate) mod kinds;
 mod links;
 mod speed;
@@ -146,6 +147,7 @@ pub(crate) fn findings(status: &ClusterStatusResponse) -> Vec<Finding> {
     }
     found.extend(of_scrub(status));
     found.extend(links::findings(status));
+    found.extend(status.vitals.iter().flat_map(connections::findings));
     found.extend(of_backups(&Records::of(status)));
     found.extend(transactions::findings(status));
     found.extend(clocks::leads(&status.vitals));

@@ -50,7 +50,7 @@ use crate::{
             unsupported,
         },
     },
-    state::{Phase, State},
+    state::State,
 };
 
 /// One stream of a client: requests in, answers out. The connection polls it, so it needs no task of its own.
@@ -62,8 +62,8 @@ pub(crate) struct BatchStream {
     requests: Streaming<Requests>,
     /// The bytes since the last message, if the client wants to know of their progress.
     arrivals: Option<Arrivals>,
-    /// Ends when the store closes its connections.
-    closing: BoxFuture<'static, ()>,
+    /// Ends when the store closes the connection.
+    closing: BoxFuture<'static, Status>,
     sink: Arc<Sink>,
     state: StreamState,
     /// A message that waits until other answers have left, because there is no room for its own.
@@ -123,7 +123,7 @@ impl BatchStream {
         caller: Arc<Caller>,
         request: tonic::Request<Streaming<Requests>>,
         memory: &Arc<ConnectionMemory>,
-        closing: BoxFuture<'static, ()>,
+        closing: BoxFuture<'static, Status>,
     ) -> BatchStream {
         let metrics = StreamMetrics {
             streams: gauge!(names::SERVER_STREAMS),
@@ -155,8 +155,10 @@ impl BatchStream {
 
     /// Accepts the messages that have arrived, until the sink is full or the stream's turn is over.
     fn poll_requests(&mut self, context: &mut Context<'_>) {
-        if matches!(self.state, StreamState::Open) && self.closing.as_mut().poll(context).is_ready() {
-            self.state = StreamState::Ending(Some(Phase::Closing.refusal()));
+        if matches!(self.state, StreamState::Open)
+            && let Poll::Ready(status) = self.closing.as_mut().poll(context)
+        {
+            self.state = StreamState::Ending(Some(status));
         }
         if let Some(batch) = self.held.take() {
             self.accept(batch);

@@ -38,7 +38,7 @@ use crate::{
     listener::{Admitted, ConnectionMemory, HeldBytes, PendingRequests},
     service::deadline::{responder, timeout_of},
     service::status::Reply,
-    state::{Phase, Running, State},
+    state::{Phase, Running, State, not_begun},
     stats::requests::Method,
 };
 
@@ -192,6 +192,17 @@ macro_rules! refusing {
     )*};
 }
 
+/// Returns the status with which a stream ends, when the store closes its connection.
+fn closing(state: &State, memory: &ConnectionMemory) -> impl Future<Output = Status> + use<> {
+    let (stopping, evicted) = (state.reached(Phase::Closing), memory.usage.evicted());
+    async move {
+        tokio::select! {
+            () = stopping => Phase::Closing.refusal(),
+            () = evicted => not_begun("is at its limit of connections, and this host has the most"),
+        }
+    }
+}
+
 macro_rules! unary {
     ($($method:ident: $kind:ident $request:ident => $response:ident, $text:ident $(, in $arm:ident)?;)*) => {
         #[tonic::async_trait]
@@ -205,7 +216,7 @@ macro_rules! unary {
                 let (running, gate) = self.running(request.metadata())?;
                 let gate = Gate { client: ClientKind::of_stream(request.metadata()), ..gate };
                 let (memory, caller) = (memory_of(&request), Caller::of(&request));
-                let closing = Box::pin(self.state.reached(Phase::Closing));
+                let closing = Box::pin(closing(&self.state, &memory));
                 let process = (Arc::clone(&self.state), running.store.clone());
                 let stream = BatchStream::new(process, gate, caller, request, &memory, closing);
                 let mut response = Response::new(stream);
