@@ -27,6 +27,7 @@ use tower::Service;
 
 use super::{
     answers::{Admitted, LeavingBody, Unread, correct_status},
+    discard::DiscardingBody,
     memory::ConnectionMemory,
     requests::{ArrivingBody, Messages},
     rewrite::{Form, RewrittenBody, UNPACKER_BYTES},
@@ -196,6 +197,9 @@ where
     }
 
     fn call(&mut self, request: Request<B>) -> Self::Future {
+        // A lane has its connection to itself, and a stranger's connection is not worth keeping.
+        let discards = self.caller.is_welcome() && request.uri().path() != LANE;
+        let request = request.map(|body| DiscardingBody::new(body, discards));
         let rule = Rule::of(request.uri().path());
         if let Some(refusal) = self.refusal(&request, rule) {
             return std::future::ready(Ok(refusal)).boxed();

@@ -1,6 +1,7 @@
 //! The one port of a store: gRPC over HTTP/2, and pages over HTTP/1.1.
 
 mod answers;
+mod discard;
 mod first_bytes;
 mod guard;
 mod handshake;

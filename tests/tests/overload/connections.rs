@@ -6,7 +6,11 @@ use anyhow::{Context, Result, ensure};
 use futures::future::try_join_all;
 use rustix::process::Signal;
 use tests::{Cluster, Options, eventually, unary};
-use tokio::{io::AsyncReadExt, net::TcpStream, time::timeout};
+use tokio::{
+    io::{AsyncReadExt, AsyncWriteExt},
+    net::TcpStream,
+    time::timeout,
+};
 use tonic::transport::Endpoint;
 
 use super::watch::{Watch, small_stores};
@@ -93,4 +97,38 @@ async fn a_host_that_leaks_connections_is_named_and_keeps_no_client_out() -> Res
         Ok(())
     })
     .await
+}
+
+/// Returns a frame of HTTP/2.
+fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
+    [&(payload.len() as u64).to_be_bytes()[5..], &[kind, flags], &stream.to_be_bytes(), payload].concat()
+}
+
+/// The messages arrive after the refusals of their calls, as they do over a slow link.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_connection_outlives_thousands_of_refused_calls() -> Result<()> {
+    let (data, headers, settings, goaway, end_stream, end_headers) = (0, 1, 4, 7, 1, 4);
+    // In HPACK: POST, http, a path, and the content type.
+    let head = b"\x83\x86\x04\x08/no.Such\x0f\x10\x10application/grpc";
+    let cluster = small_stores(1).await?;
+    let mut socket = TcpStream::connect(&cluster.addresses()[0]).await?;
+    socket.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n").await?;
+    socket.write_all(&frame(settings, 0, 0, &[])).await?;
+    for round in 0..12 {
+        let ids = (200 * round..200 * (round + 1)).map(|at| 2 * at + 1);
+        socket
+            .write_all(&Vec::from_iter(ids.clone().flat_map(|id| frame(headers, end_headers, id, head))))
+            .await?;
+        let mut answer_count = 0;
+        while answer_count < 200 {
+            let mut start = [0; 9];
+            timeout(CLOSED_WITHIN, socket.read_exact(&mut start)).await??;
+            let mut payload = vec![0; usize::from(u16::from_be_bytes([start[1], start[2]]))];
+            socket.read_exact(&mut payload).await?;
+            ensure!(start[3] != goaway, "GOAWAY in round {round}: {}", payload.escape_ascii());
+            answer_count += usize::from(start[3] == headers);
+        }
+        socket.write_all(&Vec::from_iter(ids.flat_map(|id| frame(data, end_stream, id, &[0; 5])))).await?;
+    }
+    Ok(())
 }
