@@ -37,7 +37,7 @@ pub use worker::{
 pub use crate::core::{
     api::{
         ChangeRequest, ClusterStatus, Error, OperationKind, OperationState, OperationStatus, RegionChange,
-        Responder, Result, ScatterRequest, SplitAt, SplitRequest, Timestamp,
+        Responder, Result, ScatterRequest, SplitAt, SplitRequest, Timestamp, scan::ScanJob,
     },
     bootstrapping::Bootstrapping,
     division::Division,

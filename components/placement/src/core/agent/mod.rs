@@ -19,7 +19,6 @@ mod orders;
 mod pending;
 mod reports;
 mod routes;
-mod scan;
 mod split_state;
 mod splits;
 mod timing;

@@ -12,7 +12,6 @@ use types::{RegionId, RegionRoute, StoreRecord, StoreStatus};
 
 use super::{
     Agent, routes,
-    scan::ScanJob,
     split_state::SplitJob,
     timing::{Timing, transfer_time},
 };
@@ -24,6 +23,7 @@ use crate::core::{
             AllocateIds, Answer, Call, FindRegion, GetAllStores, GetCluster, GetStore, LeaderAnswer,
             LeaderCall, LocalAnswer, LocalCall, LookUp, PlacementRequest, ScanPage, ScanRegions,
         },
+        scan::ScanJob,
         stand_in,
     },
     limits::{
@@ -86,7 +86,7 @@ impl Agent {
                 | FindRegion::Awaited { region_id: RegionId::PLACEMENT, .. },
             )) => return Ok(Break(FindRegion::wrap(None))),
             Call::Local(LocalCall::FindRegion(find)) => Job::Find(find),
-            Call::Local(LocalCall::ScanRegions(scan)) => Job::Scan(ScanJob::new(scan)?),
+            Call::Local(LocalCall::ScanRegions(scan)) => Job::Scan(ScanJob::of_call(scan)?),
             Call::Local(LocalCall::SplitRegion(args)) => {
                 Job::Split(SplitJob::new(args, self.settings.key_mode)?)
             }

@@ -9,6 +9,7 @@ pub mod operation;
 pub mod problems;
 pub(crate) mod protocol;
 pub mod request;
+pub(crate) mod scan;
 pub(crate) mod stand_in;
 
 use std::time::Duration;

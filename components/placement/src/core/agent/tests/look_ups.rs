@@ -241,3 +241,25 @@ fn several_ranges_name_a_region_once() {
     let (number, _) = bench.call(ScanRegions { ranges: vec![range("m", ""), range("a", "b")], limit: 0 });
     assert!(matches!(bench.answer_of(&number), Some(Err(Error::Invalid(_)))));
 }
+
+#[test]
+fn a_merge_between_two_pages_leaves_no_gap() {
+    let first_page = [region(2, "", "d", 1), region(3, "d", "m", 1)];
+    for later in [
+        vec![region(2, "", "d", 1), region(3, "d", "t", 2), region(5, "t", "", 1)],
+        vec![region(2, "", "", 4)],
+        // The merged region has split at another key.
+        vec![region(2, "", "d", 1), region(3, "d", "g", 3), region(6, "g", "", 3)],
+    ] {
+        let mut bench = Bench::new();
+        let (number, mut next) = bench.call(ScanRegions::of(KeyRange::ALL));
+        for rows in [&first_page[..], &later[..], &later[..]] {
+            let Some((to, id, LeaderCall::ScanPage(page))) = next.take() else { break };
+            let found = rows.iter().filter(|region| region.range.overlaps(&page.range));
+            let answer = Response::Answer(LeaderAnswer::ScanPage(found.cloned().map(route).collect()));
+            next = calls_of(bench.respond(to.0, id, answer)).pop();
+        }
+        let routes = bench.answer_of(&number).unwrap().unwrap();
+        assert_eq!(routes.into_iter().map(|route| route.region).collect::<Vec<_>>(), later);
+    }
+}
