@@ -144,6 +144,8 @@ pub(crate) struct Agent {
     gauge: Gauge,
     /// The time at which the agent next lists peers that know no leader.
     orphan_at: Instant,
+    /// The region at which that list begins: the first one that did not fit into the last list.
+    next_orphan: RegionId,
     /// The load in the last heartbeat.
     load: StoreLoad,
     next_request_id: u64,
@@ -177,6 +179,7 @@ impl Agent {
             last_digests: BTreeMap::new(),
             gauge: Gauge::default(),
             orphan_at: Instant::ZERO + ORPHAN_INTERVAL,
+            next_orphan: RegionId(0),
             load: StoreLoad::default(),
             // Processes of one store begin with different ids, so that no process takes an answer to the one before it.
             next_request_id: (seed >> 1) | 1,
@@ -343,8 +346,7 @@ impl Agent {
             StoreReport { record: self.record.clone(), load: self.load, ..StoreReport::default() };
         if self.orphan_at <= self.now {
             self.orphan_at = self.now + ORPHAN_INTERVAL;
-            let orphans = self.locals.orphan_peers().into_iter();
-            report.orphan_peers = first_page(orphans, REPORT_REGIONS_MAX, |it| it.start_key.len()).collect();
+            report.orphan_peers = self.next_orphans();
         }
         if self.gauge.is_due(self.now) {
             let tenure_of = |id| self.reports.tenure_of(id);
@@ -360,6 +362,17 @@ impl Agent {
         let (to, request_id) = (self.find_placement_leader(), self.new_request_id());
         self.reports.complete(self.now, request_id, &mut report);
         self.send(to, request_id, Message::ToLeader(Request::Report(Box::new(report))));
+    }
+
+    /// Returns as many orphan peers as a report holds. The list rotates, because peers whose region has lost its majority stay
+    /// orphans, and must not hide removed peers.
+    fn next_orphans(&mut self) -> Vec<OrphanPeer> {
+        let mut orphans = self.locals.orphan_peers();
+        orphans.sort_by_key(|orphan| (orphan.region_id < self.next_orphan, orphan.region_id));
+        let count = first_page(orphans.iter(), REPORT_REGIONS_MAX, |it| it.start_key.len()).count();
+        self.next_orphan = orphans.get(count).map_or(RegionId(0), |orphan| orphan.region_id);
+        orphans.truncate(count);
+        orphans
     }
 
     fn on_report_answer(&mut self, request_id: u64, answer: ReportAnswer) {

@@ -257,6 +257,23 @@ fn a_peer_whose_removal_is_unconfirmed_is_listed_with_the_next_heartbeat() {
 }
 
 #[test]
+fn orphan_peers_that_did_not_fit_come_first_in_the_next_list() {
+    let (mut bench, count) = (Bench::new(), REPORT_REGIONS_MAX * 5 / 2);
+    for id in (2..).take(count) {
+        bench.regions.add_orphan_peer(OrphanPeer { region_id: RegionId(id), ..orphan() });
+    }
+    let mut listed = std::collections::BTreeSet::new();
+    for _ in 0..3 {
+        bench.regions.0.lock().unwrap().has_unconfirmed_removal = true;
+        let (id, report) = reports_of(bench.pass(HEARTBEAT_INTERVAL)).pop().unwrap();
+        assert_eq!(report.orphan_peers.len(), REPORT_REGIONS_MAX);
+        listed.extend(report.orphan_peers.iter().map(|orphan| orphan.region_id));
+        bench.acknowledge(2, id, report.number, 5);
+    }
+    assert_eq!(listed.len(), count);
+}
+
+#[test]
 fn peers_without_a_leader_are_listed_every_minute_and_end_when_they_were_removed() {
     let mut bench = Bench::new();
     let orphan = orphan();
