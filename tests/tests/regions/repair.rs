@@ -72,7 +72,10 @@ async fn a_dead_store_is_drained_and_forgotten() -> Result<()> {
     let dead = cluster.leader().await?;
     let (id, others) = (cluster.store_id(dead).await?, cluster.addresses());
     let other = others[(dead + 1) % others.len()].clone();
-    refused(id, &other, "is alive and has replicas")?;
+    eventually("the store to count as alive", TIMEOUT, async || {
+        refused(id, &other, "is alive and has replicas")
+    })
+    .await?;
 
     cluster.kill(dead)?;
     eventually("the store to count as silent", TIMEOUT, async || {

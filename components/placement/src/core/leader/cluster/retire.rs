@@ -84,8 +84,10 @@ impl Cluster {
         }
         let regions = || self.all_regions();
         if self.may_be_live(id) && regions().any(|region| region.find_peer_on(id).is_some()) {
+            let is_answering = self.is_live(id) && !self.reported.is_suspected(id);
+            let state = if is_answering { "is alive and" } else { "has just stopped responding, and still" };
             return Err(Error::Invalid(format!(
-                "store {id} is alive and has replicas: run `sheaf store drain {id}` first, and wait until it has none"
+                "store {id} {state} has replicas: run `sheaf store drain {id}` first, and wait until it has none"
             )));
         }
         let needing: Vec<&Region> = regions().filter(|region| self.needs(region, id)).collect();

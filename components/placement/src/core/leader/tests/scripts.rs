@@ -9,6 +9,7 @@
 //!
 //! - Stores: `register b`; `join b` also reports. `silent b c` or `silent none` names all stores that do not report. `free 4`
 //!   leaves 4 % of every disk. `unfit b` names all stores that should lead nothing. `new-leader` replaces the placement leader.
+//! - `suspect b c` names all stores whose heartbeats do not reach the placement leader.
 //! - `cut b from c d` or `cut b from none` names all stores that `b` reports as unreachable.
 //! - `free 4 b` is for one disk. After `sizes 8 900` each region has 8 % of a disk and 900 keys; stores split at 1,000.
 //! - Reports: `report` for all stores, or `report a`. `report a nothing` names no region, `report a partly` announces more,
@@ -87,6 +88,10 @@ impl Cluster {
             ["quietly", command @ ..] => drop(self.act(command)?),
             ["join", name] => drop(self.run(&format!("register {name}; report"))?),
             ["silent", names @ ..] => self.silence(self.store_ids(names)),
+            ["suspect", names @ ..] => {
+                let suspected = self.store_ids(names);
+                self.bench.placement_leader.on_suspected(self.bench.now, &suspected);
+            }
             ["unfit", names @ ..] => self.unfit = self.store_ids(names),
             ["cut", name, "from", others @ ..] => {
                 _ = self.unreachable.insert(self.store_id(name), self.store_ids(others))
