@@ -90,15 +90,23 @@ impl From<io::Error> for Failure {
 /// Converts a failure to an error.
 pub(crate) fn of(action: DiskAction, failure: impl Into<Failure>) -> Error {
     match failure.into() {
-        Failure::System(error) if error.kind() == io::ErrorKind::StorageFull => Error::DiskFull { action },
+        Failure::System(error) if is_out_of_space(&error) => Error::DiskFull { action },
         Failure::System(error) if is_too_many_files(&error) => Error::TooManyFiles { action },
         Failure::System(error) => io_error(action, error.to_string()),
         Failure::Rocks(error) if error.is_disk_full() => Error::DiskFull { action },
+        // RocksDB does not resume after `EDQUOT`, so `is_disk_full` leaves it out. glibc and musl word it differently.
+        Failure::Rocks(error) if error.text.to_lowercase().contains("quota exceeded") => {
+            Error::DiskFull { action }
+        }
         // This must come before the check of the kind: RocksDB may report a file that it could not open as damaged.
         Failure::Rocks(error) if error.text.contains("Too many open files") => Error::TooManyFiles { action },
         Failure::Rocks(error) if error.kind == ErrorKind::Corruption => corruption(action, error.text),
         Failure::Rocks(error) => io_error(action, error.text),
     }
+}
+
+fn is_out_of_space(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }
 
 fn is_too_many_files(error: &io::Error) -> bool {
@@ -161,6 +169,16 @@ mod tests {
             Error::Io { action: DiskAction::Stage, .. }
         ));
         assert!(matches!(health.check(), Err(Error::Poisoned)));
+    }
+
+    #[test]
+    fn an_exceeded_quota_is_a_full_disk() {
+        let (health, system) = (Health::default(), io::Error::from(Errno::DQUOT));
+        let rocks = RocksError { kind: ErrorKind::IOError, text: format!("IO error: 7.sst: {system}") };
+        for failure in [Failure::Rocks(rocks), Failure::System(system)] {
+            assert!(matches!(health.side_step(DiskAction::Stage, failure), Error::DiskFull { .. }));
+        }
+        health.check().unwrap();
     }
 
     #[test]
