@@ -13,7 +13,10 @@ pub(crate) fn process_use() -> Option<(f64, f64)> {
     // The second field is a name in parentheses, with any characters. The other fields are counted from its end.
     let fields: Vec<&str> = stat.rsplit_once(')')?.1.split_whitespace().collect();
     let number = |place: usize| fields.get(place)?.parse::<f64>().ok();
-    Some(((number(11)? + number(12)?) / TICKS_PER_SECOND, number(21)? * 4_096.0))
+    // `stat` counts memory in pages, whose size depends on the kernel.
+    let status = fs::read_to_string("/proc/self/status").ok()?;
+    let resident = status.lines().find_map(|line| line.strip_prefix("VmRSS:")?.strip_suffix("kB"))?;
+    Some(((number(11)? + number(12)?) / TICKS_PER_SECOND, resident.trim().parse::<f64>().ok()? * 1_024.0))
 }
 
 /// Returns the bytes that the process has read from disks, and those that it has written to them.
