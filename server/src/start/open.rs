@@ -27,11 +27,16 @@ use crate::{
     state::{Running, State},
 };
 
+/// The least `flush_size` on a small device, which is also the least that the configuration accepts.
+const FLUSH_BYTES_MIN: u64 = 1 << 20;
+
 /// Both engines, and the log's local rows when it was opened.
 #[derive(Clone)]
 pub(super) struct Engines {
     pub(super) log: Arc<dyn LogEngine>,
     pub(super) kv: Arc<dyn KvEngine>,
+    /// `flush_size`, fitted to the device.
+    flush_bytes: u64,
 }
 
 /// The threads of a running store.
@@ -45,6 +50,8 @@ pub(super) async fn engines(state: &State) -> Result<(Engines, Files)> {
     let data_dir = &state.data_dir;
     let options =
         options(&state.settings.engines).fit_to(machine::disk_space(data_dir.path()).capacity_bytes);
+    let flush_bytes =
+        fit_flush(state.settings.store.flush_bytes, state.settings.engines.kv_memtable_bytes, &options);
     let (log_path, kv_path) = (data_dir.log(), data_dir.kv());
     let failed = |what: &str, error: &engine::Error| {
         Failure::new(Code::Failed, format!("open the {what} engine in {}", data_dir.path().display()))
@@ -77,7 +84,14 @@ pub(super) async fn engines(state: &State) -> Result<(Engines, Files)> {
         return Err(Failure::new(Code::Failed, text).hint(KEEP_DATA));
     }
     let files = Files { log: Arc::new(log), kv: Arc::new(kv) };
-    Ok((Engines { log: Arc::clone(&files.log) as _, kv: Arc::clone(&files.kv) as _ }, files))
+    Ok((Engines { log: Arc::clone(&files.log) as _, kv: Arc::clone(&files.kv) as _, flush_bytes }, files))
+}
+
+/// Shrinks `flush_size` by as much as a small device has shrunk the configured memtable. The log keeps every entry until a
+/// flush, so it would otherwise take a large part of that device.
+fn fit_flush(flush_bytes: u64, memtable_bytes: usize, fitted: &Options) -> u64 {
+    let bytes = u128::from(flush_bytes) * fitted.kv_memtable_bytes as u128 / memtable_bytes as u128;
+    u64::try_from(bytes).unwrap_or(flush_bytes).max(FLUSH_BYTES_MIN)
 }
 
 /// Begins a run of the store: raises its incarnation, starts its actors and their threads, and accepts lanes of other stores.
@@ -120,7 +134,8 @@ impl Parts {
             .map_err(|error| failed(&error))?
             .ok_or_else(|| Failure::new(Code::Failed, "the store has no identity"))?;
         let rows = LocalRows::read(&*self.engines.log).map_err(|error| failed(&error))?;
-        let config = store::Config { seed: random_number(), ..self.state.settings.store.clone() };
+        let (seed, flush_bytes) = (random_number(), self.engines.flush_bytes);
+        let config = store::Config { seed, flush_bytes, ..self.state.settings.store.clone() };
         let actor_count = Store::actor_count(&config);
         let scheduler = ThreadScheduler::new(actor_count + 1);
         let clock: Arc<dyn Clock> = Arc::clone(&self.state.clock) as Arc<dyn Clock>;
@@ -245,4 +260,18 @@ fn options(settings: &EngineSettings) -> Options {
 /// Runs blocking work on a thread of its own.
 pub(super) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T> {
     spawn_blocking(work).await.map_err(|error| Failure::new(Code::Failed, "run a task").because(&error))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_small_device_is_flushed_before_its_memtable_is_full() {
+        let mebibytes = |flush: u64, device: u64| {
+            fit_flush(flush << 20, 64 << 20, &Options::default().fit_to(device << 20)) >> 20
+        };
+        assert_eq!([0, 256, 1_024, 100_000].map(|device| mebibytes(48, device)), [48, 3, 12, 48]);
+        assert_eq!(mebibytes(1, 256), 1);
+    }
 }
