@@ -12,6 +12,9 @@ use crate::{
     wait::{Progress, WaitFlags, Waited},
 };
 
+/// The words by which stores of every release mark a refusal that ends when all stores of `--join` have started.
+const RETRY_ADVICE: &str = "run `sheaf init` again";
+
 /// The flags of `init`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example: sheaf init --addr 127.0.0.1:20160 --wait-for 3")]
@@ -49,18 +52,16 @@ impl Keys {
 }
 
 pub(crate) async fn run(args: Args) -> Result<Code> {
-    let context = args.endpoints.context()?;
-    if let Some(id) = args.endpoints.expect_cluster
-        && !request_init(&context, args.keys, true).await?.was_initialized
-    {
-        let failure = Failure::new(Code::Refused, format!("these stores belong to no cluster, not to {id}"));
-        return Err(failure.hint("correct --addr, or leave out --expect-cluster to initialise a new one"));
-    }
     if args.dry_run {
-        print_dry_run(&consequences(&request_init(&context, args.keys, true).await?, args.keys));
+        print_dry_run(&consequences(&begin(&args).await?.1, args.keys));
         return Ok(Code::Done);
     }
-    let (cluster_id, was_initialized) = init(&context, args.keys).await?;
+    let mut waiting = args.waiting.clone();
+    let may_pass = |failure: &Failure| {
+        args.wait_for.is_some() && (failure.may_pass() || failure.to_string().contains(RETRY_ADVICE))
+    };
+    let (context, InitResponse { cluster_id, was_initialized, .. }) =
+        waiting.retry(may_pass, async || begin(&args).await).await?;
     print_line(&if was_initialized {
         format!("cluster {cluster_id} is already initialized")
     } else {
@@ -76,7 +77,7 @@ pub(crate) async fn run(args: Args) -> Result<Code> {
             Progress::Running(format!("{up} of {wanted} stores are up"))
         })
     };
-    match args.waiting.watch(look).await? {
+    match waiting.watch(look).await? {
         Waited::Ended((up, copies, wanted), _) => {
             let has = if copies < wanted {
                 format!("only {copies} of its {wanted} replicas")
@@ -97,6 +98,19 @@ pub(crate) async fn run(args: Args) -> Result<Code> {
         }
     }
     Ok(Code::Done)
+}
+
+/// Makes one attempt. It has a context of its own, which compares the clusters of the stores that have started so far.
+async fn begin(args: &Args) -> Result<(Context, InitResponse)> {
+    let context = args.endpoints.context()?;
+    if let Some(id) = args.endpoints.expect_cluster
+        && !request_init(&context, args.keys, true).await?.was_initialized
+    {
+        let failure = Failure::new(Code::Refused, format!("these stores belong to no cluster, not to {id}"));
+        return Err(failure.hint("correct --addr, or leave out --expect-cluster to initialise a new one"));
+    }
+    let answer = request_init(&context, args.keys, args.dry_run).await?;
+    Ok((context, answer))
 }
 
 /// Returns whether every region serves, with as many of its copies as `up` stores can hold.

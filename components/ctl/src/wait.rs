@@ -7,7 +7,7 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-use crate::{Code, Result, print_error, units};
+use crate::{Code, Failure, Result, print_error, units};
 
 /// The first polls follow one another quickly, for most changes end within a second.
 const POLL_INTERVAL_MIN: Duration = Duration::from_millis(50);
@@ -53,6 +53,31 @@ impl WaitFlags {
     /// Returns the flags of a wait that cannot be detached.
     pub(crate) fn at_most(timeout: Option<Duration>) -> WaitFlags {
         WaitFlags { timeout, detach: false }
+    }
+
+    /// Repeats an attempt while its failure may pass: until the timeout, or without one for a minute. The time counts against
+    /// the timeout of later waits.
+    pub(crate) async fn retry<T>(
+        &mut self,
+        may_pass: impl Fn(&Failure) -> bool,
+        mut attempt: impl AsyncFnMut() -> Result<T>,
+    ) -> Result<T> {
+        let (began, patience) = (Instant::now(), self.timeout.unwrap_or(SILENCE_MAX));
+        let (mut shown, mut interval) = (Shown { text: String::new(), at: began }, POLL_INTERVAL_MIN);
+        loop {
+            let waited = began.elapsed();
+            match attempt().await {
+                Err(failure) if may_pass(&failure) && !self.detach && began.elapsed() < patience => {
+                    shown.update(&format!("retrying after this {failure}"));
+                }
+                result => {
+                    self.timeout = self.timeout.map(|timeout| timeout.saturating_sub(waited));
+                    return result;
+                }
+            }
+            sleep(interval).await;
+            interval = (interval * 2).min(POLL_INTERVAL_MAX);
+        }
     }
 
     /// Looks again and again until something has ended, and shows progress meanwhile. Ctrl-C and the deadline end only the wait.

@@ -1,11 +1,14 @@
 //! The refusals that dry runs foresee, and the dry runs of the commands that need no `--yes`.
 
-use std::{fs, path::Path};
+use std::{fs, path::Path, process::Stdio};
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use bench::{Launch, Process};
 use tests::{Cluster, Options, Verb, eventually};
-use tokio::process::Command;
+use tokio::{
+    io::{AsyncBufReadExt, BufReader},
+    process::Command,
+};
 
 use super::{DONE, END_TIMEOUT, REFUSED};
 
@@ -46,6 +49,23 @@ async fn a_dry_init_checks_the_stores_and_initialises_nothing() -> Result<()> {
     }
     prints(&format!("init --addr {first}"), 0, "is initialized").await?;
     prints(&format!("init --addr {first} --keys keyspaces --dry-run"), 5, "never changes").await
+}
+
+#[tokio::test]
+async fn init_waits_for_stores_that_have_not_started() -> Result<()> {
+    let (folder, join) = (tempfile::tempdir()?, [tests::free_address()?, tests::free_address()?]);
+    let line = format!("init --addr {} --wait-for 2 --timeout", join[0]);
+    prints(&format!("{line} 100ms"), 3, "no store answers").await?;
+    let mut init = Verb::command()?.args(line.split(' ')).arg("3min").stderr(Stdio::piped()).spawn()?;
+    let mut progress = BufReader::new(init.stderr.take().context("its errors")?).lines();
+    let mut stores = Vec::new();
+    for address in &join {
+        while !progress.next_line().await?.context("it has not waited")?.contains(address) {}
+        stores.push(start(folder.path(), address, &join)?);
+    }
+    ensure!(init.wait().await?.success());
+    drop(stores);
+    Ok(())
 }
 
 /// `script` gives the command a terminal, and types the answer.
