@@ -20,7 +20,7 @@ pub trait Objects {
     /// Returns the whole names of the objects below a folder, with their sizes.
     fn list(&self, folder: &str) -> impl Future<Output = Result<BTreeMap<String, u64>>>;
 
-    /// Succeeds also if there is no such object.
+    /// Succeeds also if there is no such object. The deletion of anything but a chunk is durable when it returns.
     fn delete(&self, name: &str) -> impl Future<Output = Result<()>>;
 }
 

@@ -57,7 +57,12 @@ pub(super) async fn run(args: Args) -> Result<Code> {
     }
     prompt(move || ask_consent(&consequences, has_agreed)).await?;
     let pruned = watch(&Progress::default(), repository.prune(&pruning)).await??;
-    Ok(report(&args.place, &pruning, pruned))
+    let code = report(&args.place, &pruning, pruned);
+    let partial_count = args.place.remove_abandoned_uploads()?;
+    if partial_count > 0 {
+        print_line(&format!("Removed {} of killed commands.", units::counted(partial_count, "partial file")));
+    }
+    Ok(code)
 }
 
 fn consequences(pruning: &Pruning) -> String {

@@ -1,11 +1,17 @@
 //! The storage of a repository: a directory or a bucket, through the crate `object_store`.
 
+mod directory;
 pub(super) mod key;
 mod retry;
 mod s3;
 mod upload;
 
-use std::{collections::BTreeMap, fs, os::unix::fs::MetadataExt, path::PathBuf};
+use std::{
+    collections::BTreeMap,
+    fs,
+    os::unix::fs::MetadataExt,
+    path::{Path, PathBuf},
+};
 
 use backup::{BackupId, Error, Objects, Repository};
 use client::Bytes;
@@ -63,6 +69,14 @@ impl Place {
             .await?)
     }
 
+    /// Removes the partial files of killed commands, and returns their number. A bucket has none.
+    pub(super) fn remove_abandoned_uploads(&self) -> Result<u64> {
+        directory_of(&self.location).map_or(Ok(0), directory::remove_abandoned_uploads).map_err(|error| {
+            Failure::new(Code::Failed, format!("could not remove partial files in {}", self.location))
+                .because(&error)
+        })
+    }
+
     pub(super) fn has_key(&self) -> bool {
         self.key_file.is_some()
     }
@@ -88,7 +102,7 @@ impl Place {
     fn directory(&self, if_missing: IfMissing) -> Result<Box<dyn ObjectStore>> {
         // The files get every key of the cluster, and the library has no setting for their mode.
         umask(Mode::RWXG | Mode::RWXO);
-        let path = std::path::Path::new(&self.location);
+        let path = Path::new(&self.location);
         let unusable =
             || Failure::new(Code::Failed, format!("could not use the directory {}", self.location));
         if if_missing == IfMissing::Create
@@ -116,13 +130,17 @@ impl Place {
     }
 }
 
+fn directory_of(location: &str) -> Option<&Path> {
+    (!location.contains("://")).then(|| Path::new(location))
+}
+
 fn shell_word(text: &str) -> String {
     let is_plain = text.chars().all(|letter| letter.is_alphanumeric() || "/:._-".contains(letter));
     if is_plain { text.to_owned() } else { shell_quoted(text) }
 }
 
 impl Storage {
-    fn failure(&self, verb: &str, name: &str, error: &object_store::Error) -> Error {
+    fn failure(&self, verb: &str, name: &str, error: &(dyn std::error::Error + 'static)) -> Error {
         let failure = Failure::new(Code::Failed, format!("could not {verb} {name} in {}", self.location))
             .because(error);
         Error::port(
@@ -161,6 +179,11 @@ impl Objects for Storage {
     }
 
     async fn delete(&self, name: &str) -> backup::Result<()> {
-        self.found("delete", name, self.store.delete(&name.into()).await).map(drop)
+        self.found("delete", name, self.store.delete(&name.into()).await)?;
+        // After a power loss, a manifest must not return without its chunks. A chunk may return: the next prune removes it.
+        let Some(folder) = directory_of(&self.location).filter(|_| !name.starts_with("chunks/")) else {
+            return Ok(());
+        };
+        directory::sync_deletion(&folder.join(name)).map_err(|error| self.failure("delete", name, &error))
     }
 }
