@@ -322,7 +322,8 @@ async fn clients_of_keyspaces_do_not_see_stored_keys() {
     let default = keyspaces.load_keyspace(load("DEFAULT")).await.expect("answered").into_inner();
     assert_eq!(default.keyspace.map(|keyspace| (keyspace.id, keyspace.state)), Some((0, 0)));
     let other = keyspaces.load_keyspace(load("other")).await.expect("answered").into_inner();
-    assert!(other.keyspace.is_none() && other.header.and_then(|header| header.error).is_some());
+    let error = other.header.and_then(|header| header.error).map(|error| error.r#type());
+    assert_eq!((other.keyspace, error), (None, Some(pdpb::ErrorType::EntryNotFound)));
 
     let plain = api.context().await;
     let context = plain.clone().map(|context| kv::Context { api_version: 2, ..context });

@@ -142,6 +142,7 @@ async fn regions_that_are_not_there_are_not_scattered() {
     }
     let half = scatter(&api, &[FIRST_REGION, 999_999, FIRST_REGION]).await.expect("answered");
     assert_eq!((half.finished_percentage, half.header.and_then(|header| header.error)), (50, None));
+    assert_eq!(half.failed_regions_id, [999_999]);
     let many: Vec<u64> = (1..20_000).collect();
     let refused = scatter(&api, &many).await.expect_err("too many");
     assert_eq!(refused.code(), Code::InvalidArgument, "{refused:?}");

@@ -3,7 +3,9 @@
 use placement::{OperationKind, OperationState, OperationStatus};
 use proto::{metapb, pdpb};
 use transport::Credentials;
-use types::{ClusterId, PeerId, RegionRoute, StoreRecord, StoreState, StoreStatus};
+use types::{
+    ClusterId, PeerId, RegionRoute, StoreRecord, StoreState, StoreStatus, WallTime, txn::SafePoints,
+};
 
 use crate::service::limits::REGIONS_BYTES_MAX;
 
@@ -143,6 +145,17 @@ pub(crate) fn operator(header: pdpb::ResponseHeader, status: &OperationStatus) -
         status: state.into(),
         kind: kind.into(),
     }
+}
+
+/// Returns the safe points of the services that have not expired.
+pub(crate) fn barriers(points: &SafePoints, now: WallTime) -> Vec<pdpb::GcBarrierInfo> {
+    let live = points.services.iter().filter(|(_, point)| point.expires > now);
+    live.map(|(name, point)| pdpb::GcBarrierInfo {
+        barrier_id: name.clone(),
+        barrier_ts: point.ts.0,
+        ttl_seconds: i64::try_from((point.expires.0 - now.0) / 1_000).unwrap_or(i64::MAX),
+    })
+    .collect()
 }
 
 fn peers_of(route: &RegionRoute) -> (Vec<pdpb::PeerStats>, Vec<metapb::Peer>) {

@@ -49,16 +49,18 @@ impl keyspace_server::Keyspace for Keyspace {
         let mut header = header(running.ident.cluster_id);
         let found = match running.key_mode {
             KeyMode::Keyspaces => self.find(&request.name).await.ok_or_else(|| {
-                format!("keyspace {:?} does not exist: see `sheaf keyspace list`", request.name)
+                let text = format!("keyspace {:?} does not exist: see `sheaf keyspace list`", request.name);
+                (ErrorType::EntryNotFound, text)
             }),
-            KeyMode::Raw | KeyMode::Txn => {
-                Err("this cluster has no keyspaces (API V1): connect without one".to_owned())
-            }
+            KeyMode::Raw | KeyMode::Txn => Err((
+                ErrorType::Unknown,
+                "this cluster has no keyspaces (API V1): connect without one".to_owned(),
+            )),
         };
         let keyspace = match found {
             Ok(keyspace) => Some(meta_of(keyspace)),
-            Err(message) => {
-                header.error = Some(Error { r#type: ErrorType::Unknown.into(), message });
+            Err((kind, message)) => {
+                header.error = Some(Error { r#type: kind.into(), message });
                 None
             }
         };

@@ -272,15 +272,23 @@ impl pd_server::Pd for Pd {
             [..] => (None, request.regions_id),
         };
         let outcome = scatter(running, ids, request.group, request.retry_limit, time).await?;
-        let header = match one.filter(|_| !outcome.missing.is_empty()) {
-            Some(id) => {
+        // Those clients look only at the header.
+        let header = match one {
+            Some(id) if !outcome.missing.is_empty() => {
                 let text = format!("region {id} not found");
                 refusal(cluster_id, pdpb::ErrorType::RegionNotFound, text)
             }
-            None => header(cluster_id),
+            Some(id) if !outcome.left.is_empty() => {
+                let text = format!("region {id} cannot be scattered now: see `sheaf region show {id}`");
+                refusal(cluster_id, pdpb::ErrorType::Unknown, text)
+            }
+            Some(_) | None => header(cluster_id),
         };
-        let finished_percentage = outcome.finished_percent;
-        Ok(Response::new(pdpb::ScatterRegionResponse { header: Some(header), finished_percentage }))
+        Ok(Response::new(pdpb::ScatterRegionResponse {
+            header: Some(header),
+            finished_percentage: outcome.finished_percent,
+            failed_regions_id: outcome.left.iter().chain(&outcome.missing).map(|id| id.0).collect(),
+        }))
     }
 
     async fn split_and_scatter_regions(
@@ -380,6 +388,7 @@ impl pd_server::Pd for Pd {
             keyspace_scope: request.keyspace_scope,
             txn_safe_point: points.txn.0,
             gc_safe_point: points.gc.0,
+            gc_barriers: convert::barriers(&points, running.store.now().wall),
         };
         Ok(Response::new(pdpb::GetGcStateResponse {
             header: Some(header(running.ident.cluster_id)),

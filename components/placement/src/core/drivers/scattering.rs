@@ -59,6 +59,8 @@ pub struct Outcome {
     pub finished_percent: u64,
     /// The regions that do not exist.
     pub missing: Vec<RegionId>,
+    /// The other regions that have not begun to move.
+    pub left: Vec<RegionId>,
 }
 
 impl Scattering {
@@ -91,6 +93,7 @@ impl Scattering {
         Outcome {
             finished_percent: (100 * finished).checked_div(self.region_count).unwrap_or(100) as u64,
             missing: self.missing.iter().copied().collect(),
+            left: self.left.iter().copied().collect(),
         }
     }
 
@@ -200,7 +203,7 @@ mod tests {
         let asked = ids(1..=3_000).into_iter().chain([RegionId(7_777), RegionId(9_999)]).collect();
         let mut scattering = Scattering::new(asked, "table".to_owned(), 1).unwrap();
         let outcome = placement.drive(&mut scattering).unwrap();
-        assert_eq!(outcome, Outcome { finished_percent: 99, missing: vec![RegionId(9_999)] });
+        assert_eq!(outcome, Outcome { finished_percent: 99, missing: vec![RegionId(9_999)], left: vec![] });
         assert!(placement.moved.contains(&RegionId(7_777)), "the directory has learnt of it meanwhile");
         assert!(placement.pauses.iter().all(|pause| *pause == SCATTER_PAUSE), "it went on all the time");
     }
@@ -210,7 +213,10 @@ mod tests {
         let mut placement = Placement { room: 0, known: ids(1..=3), moved: BTreeSet::new(), pauses: vec![] };
         let mut scattering = Scattering::new(ids(1..=3), String::new(), 6).unwrap();
         let outcome = placement.drive(&mut scattering).unwrap();
-        assert_eq!(outcome, Outcome { finished_percent: 0, missing: vec![] });
+        assert_eq!(
+            outcome,
+            Outcome { finished_percent: 0, missing: vec![], left: Vec::from_iter(ids(1..=3)) }
+        );
         let millis: Vec<_> = placement.pauses.iter().map(Duration::as_millis).collect();
         assert_eq!(millis, [200, 400, 800, 1_600, 2_000, 2_000]);
     }
