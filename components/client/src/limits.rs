@@ -79,6 +79,9 @@ pub const MESSAGE_CALLS_MAX: usize = 512;
 /// The bytes of keys and values after which a message is full. A message of this size does not delay the next ones for
 /// long, and is far smaller than the largest one that a store decodes.
 pub const MESSAGE_BYTES_MAX: usize = 1024 * 1024;
+/// The most regions that one call lists. With the longest keys they still fit into a message.
+#[cfg(feature = "grpc")]
+pub(crate) const LISTED_REGIONS_MAX: u32 = 4_096;
 /// The largest message that is decoded: a page of large values.
 pub const MESSAGE_DECODE_BYTES_MAX: usize = 256 * 1024 * 1024;
 /// The interval at which calls are checked for timeouts.

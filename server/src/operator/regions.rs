@@ -7,6 +7,12 @@ use types::{KeyRange, PeerIdentity, Region, RegionId, RegionRoute, RegionSize, S
 use super::{RegionHealth, cluster::Stores};
 use crate::state::{Running, State};
 
+/// The approximate bytes of a page's keys and descriptors. With their state they stay below the 4 MiB that gRPC clients accept.
+const PAGE_BYTES_MAX: usize = 1_536 << 10;
+
+/// Bytes of a region in a page without its keys: ids, epoch, three peers and the leader.
+const ROUTE_BYTES: usize = 96;
+
 /// The regions that a caller wants to see.
 pub(crate) struct RegionFilter {
     pub(crate) range: KeyRange,
@@ -19,12 +25,10 @@ pub(crate) struct RegionFilter {
     pub(crate) has_only_pinned: bool,
 }
 
-/// Returns the first regions of a range, and the key at which the next page begins. `first_page` drops the regions for which
-/// the caller's answer has no room.
+/// Returns the first regions of a range, and the key at which the next page begins.
 pub(crate) async fn page_of_regions(
     running: &Running,
     filter: RegionFilter,
-    first_page: fn(Vec<RegionRoute>) -> Vec<RegionRoute>,
 ) -> placement::Result<(Vec<RegionRoute>, Option<Bytes>)> {
     let RegionFilter { range, limit, store_id, has_only_own, has_only_pinned } = filter;
     let routes = if has_only_own {
@@ -39,6 +43,18 @@ pub(crate) async fn page_of_regions(
     routes.retain(|route| store_id.is_none_or(|id| route.region.find_peer_on(id).is_some()));
     routes.retain(|route| !has_only_pinned || !route.pins.is_empty());
     Ok((routes, next_key))
+}
+
+/// Returns as many of the first regions as one page holds.
+fn first_page(mut routes: Vec<RegionRoute>) -> Vec<RegionRoute> {
+    let mut bytes = 0;
+    let fits = |route: &&RegionRoute| {
+        bytes += route.region.range.start_key.len() + route.region.range.end_key.len() + ROUTE_BYTES;
+        bytes <= PAGE_BYTES_MAX
+    };
+    let count = routes.iter().take_while(fits).count().max(1);
+    routes.truncate(count);
+    routes
 }
 
 /// Returns the problems of those regions that have any.

@@ -29,8 +29,11 @@ pub(crate) const NO_ROOM_RETRY_AFTER: Duration = Duration::from_millis(100);
 /// The longest time that a client may ask an `Empty` command to be delayed.
 pub(crate) const EMPTY_DELAY_MAX: Duration = Duration::from_secs(10);
 
-/// The approximate bytes of regions in one answer: gRPC clients accept 4 MiB by default.
-pub(crate) const REGIONS_BYTES_MAX: usize = 3 << 20;
+/// The memory of a region in a list for a client of PD, without its keys: its route, and its encoded form with three peers.
+pub(crate) const LISTED_REGION_BYTES: usize = 1 << 10;
+
+/// The times that such a list holds a key: in the route, and then in hexadecimal, or in the fields of both old and new clients.
+pub(crate) const LISTED_KEY_COPIES: usize = 3;
 
 /// The most requests to placement that one message may cause.
 pub(crate) const REGION_QUERIES_MAX: usize = 16_384;

@@ -4,6 +4,7 @@
 mod answers;
 mod calls;
 mod large;
+mod pd;
 mod scans;
 
 use std::time::Duration;

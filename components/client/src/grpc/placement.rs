@@ -199,10 +199,10 @@ impl Placement {
 
     /// Returns as many regions of a range as one answer holds.
     pub(super) async fn regions(&self, range: KeyRange) -> Result<Vec<Route>, String> {
-        self.scan(range, 0).await
+        self.scan(range, limits::LISTED_REGIONS_MAX).await
     }
 
-    /// Returns the first `count_max` regions of a range, or as many as one answer holds if that is zero.
+    /// Returns the first `count_max` regions of a range.
     async fn scan(&self, range: KeyRange, count_max: u32) -> Result<Vec<Route>, String> {
         let KeyRange { start_key, end_key } = range;
         let limit = i32::try_from(count_max).unwrap_or(i32::MAX);

@@ -38,7 +38,6 @@ use crate::{
     service::{
         deadline::responder,
         limits::{COLUMNS_MAX, FORWARD_TIMEOUT, INTRODUCED_MAX},
-        pd::convert::first_page,
         status::{Reply, status_of},
     },
     state::{Phase, Running, State},
@@ -285,7 +284,7 @@ impl admin_server::Admin for Admin {
                     has_only_own: request.has_only_own,
                     has_only_pinned: request.has_only_pinned,
                 };
-                operator::page_of_regions(running, filter, first_page).await.map_err(status_of)?
+                operator::page_of_regions(running, filter).await.map_err(status_of)?
             }
             id => (vec![self.route(running, RegionId(id)).await?], None),
         };

@@ -7,11 +7,6 @@ use types::{
     ClusterId, PeerId, RegionRoute, StoreRecord, StoreState, StoreStatus, WallTime, txn::SafePoints,
 };
 
-use crate::service::limits::REGIONS_BYTES_MAX;
-
-/// Bytes of a region in an answer without its keys: ids, epoch, three peers and the leader.
-const ROUTE_BYTES: usize = 96;
-
 /// The version of TiKV whose interface the store serves. Clients compare it with the version that they need.
 const PUBLIC_VERSION: &str = "8.5.0";
 
@@ -83,21 +78,6 @@ pub(crate) fn region(route: RegionRoute) -> pdpb::Region {
     }
 }
 
-/// Returns the first regions, as many as one answer has room for; the client asks again from the last end key.
-pub(crate) fn first_page(mut routes: Vec<RegionRoute>) -> Vec<RegionRoute> {
-    let mut bytes = 0;
-    let fits = |route: &&RegionRoute| {
-        let RegionRoute { region, .. } = route;
-        let key_bytes = region.range.start_key.len() + region.range.end_key.len();
-        // The answer has the regions in the fields of old clients and in those of new ones.
-        bytes += 2 * (key_bytes + ROUTE_BYTES);
-        bytes <= REGIONS_BYTES_MAX
-    };
-    let count = routes.iter().take_while(fits).count().max(1);
-    routes.truncate(count);
-    routes
-}
-
 /// The same, as the answer to a question for one region.
 pub(crate) fn region_response(
     header: pdpb::ResponseHeader,
@@ -166,48 +146,4 @@ fn peers_of(route: &RegionRoute) -> (Vec<pdpb::PeerStats>, Vec<metapb::Peer>) {
     let down =
         find(&route.down_peers).into_iter().map(|peer| pdpb::PeerStats { peer: Some(peer), down_seconds: 0 });
     (down.collect(), find(&route.pending_peers))
-}
-
-#[cfg(test)]
-mod tests {
-    use bytes::Bytes;
-    use proto::Message;
-    use types::{Epoch, KeyRange, PeerIdentity, PeerRole, Region, RegionId, RegionSize, StoreId};
-
-    use super::*;
-
-    #[test]
-    fn an_answer_holds_as_many_regions_as_clients_take() {
-        let key = |at: u64| Bytes::from(format!("{at:0100}"));
-        let peer = |id: u64| PeerIdentity {
-            id: PeerId(id << 30),
-            store_id: StoreId(id << 30),
-            role: PeerRole::Voter,
-        };
-        let route = |at: u64| RegionRoute {
-            region: Region {
-                id: RegionId(at << 30),
-                range: KeyRange { start_key: key(at), end_key: key(at + 1) },
-                epoch: Epoch { conf_version: 1 << 20, version: 1 << 20 },
-                peers: vec![peer(1), peer(2), peer(3)],
-            },
-            leader: Some(peer(1)),
-            stand_in: None,
-            down_peers: Vec::new(),
-            pending_peers: Vec::new(),
-            size: RegionSize::default(),
-            soundness: types::Soundness::default(),
-            pins: Vec::new(),
-        };
-        let routes = first_page((1..16_384).map(route).collect());
-        assert!(routes.len() > 5_000, "{} regions", routes.len());
-        let regions: Vec<_> = routes.into_iter().map(region).collect();
-        let answer = pdpb::ScanRegionsResponse {
-            header: None,
-            region_metas: regions.iter().filter_map(|region| region.region.clone()).collect(),
-            leaders: regions.iter().map(|region| region.leader.unwrap_or_default()).collect(),
-            regions,
-        };
-        assert!(answer.encoded_len() < 4 << 20, "{} bytes", answer.encoded_len());
-    }
 }

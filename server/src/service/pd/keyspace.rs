@@ -10,7 +10,7 @@ use proto::{
     pdpb::{Error, ErrorType},
 };
 use tokio::time::timeout;
-use tonic::{Request, Response};
+use tonic::{Request, Response, Status};
 use types::{ClusterSettings, KeyMode};
 
 use crate::{
@@ -74,6 +74,12 @@ impl keyspace_server::Keyspace for Keyspace {
         let running = self.state.started()?;
         let request = request.into_inner();
         check_cluster(running, request.header.as_ref())?;
+        // A store that has just joined would list only `DEFAULT`.
+        let mut updates = self.state.access.settings.subscribe();
+        let is_own = |settings: &ClusterSettings| settings.cluster_id == running.ident.cluster_id;
+        if timeout(NAME_WAIT, updates.wait_for(is_own)).await.is_err() {
+            return Err(Status::unavailable("the store is starting, and does not know the keyspaces yet"));
+        }
         let (settings, limit) =
             (self.state.access.settings.borrow(), if request.limit == 0 { u32::MAX } else { request.limit });
         let wanted =

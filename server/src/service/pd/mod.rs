@@ -4,6 +4,7 @@ pub(super) mod convert;
 pub(super) mod etcd;
 pub(super) mod keyspace;
 pub(super) mod meta_storage;
+mod region_list;
 mod safe_points;
 pub(super) mod scatter;
 mod split;
@@ -16,17 +17,14 @@ use std::{
 };
 
 use futures::{Stream, future::join_all, stream};
-use placement::{
-    AllocateTimestamps, FindRegion, GetAllStores, GetCluster, GetStore, ListOperations, ScanRegions,
-};
+use placement::{AllocateTimestamps, FindRegion, GetAllStores, GetCluster, GetStore, ListOperations};
 use proto::pdpb::{self, pd_server};
 use tonic::{Request, Response, Status, Streaming, metadata::MetadataValue};
 use types::{KeyRange, Region, RegionId, RegionRoute, StoreId};
 
 use self::{
-    convert::{
-        first_page, header, member, operator, queried_region, refusal, region, region_response, stats, store,
-    },
+    convert::{header, member, operator, queried_region, refusal, region, region_response, stats, store},
+    region_list::list_regions,
     scatter::scatter,
     split::divide,
 };
@@ -149,35 +147,41 @@ impl pd_server::Pd for Pd {
         &self,
         request: Request<pdpb::ScanRegionsRequest>,
     ) -> Reply<pdpb::ScanRegionsResponse> {
-        let request = request.into_inner();
+        let (_, extensions, request) = request.into_parts();
         let running = self.running(request.header.as_ref())?;
         let range = KeyRange { start_key: request.start_key, end_key: request.end_key };
-        let scan = ScanRegions { ranges: vec![range], limit: limit_of(request.limit) };
-        let routes = running.call(scan).await.map_err(status_of)?;
-        let regions: Vec<_> = first_page(routes).into_iter().map(region).collect();
-        Ok(Response::new(pdpb::ScanRegionsResponse {
+        let (routes, admitted) =
+            list_regions(running, &extensions, vec![range], request.limit.into()).await?;
+        let regions: Vec<_> = routes.into_iter().map(region).collect();
+        let mut response = Response::new(pdpb::ScanRegionsResponse {
             header: Some(header(running.ident.cluster_id)),
             region_metas: regions.iter().filter_map(|region| region.region.clone()).collect(),
             // Older clients match regions and leaders by position, so a region without a leader has an empty one.
             leaders: regions.iter().map(|region| region.leader.unwrap_or_default()).collect(),
             regions,
-        }))
+        });
+        response.extensions_mut().insert(admitted);
+        Ok(response)
     }
 
     async fn batch_scan_regions(
         &self,
         request: Request<pdpb::BatchScanRegionsRequest>,
     ) -> Reply<pdpb::BatchScanRegionsResponse> {
-        let request = request.into_inner();
+        let (_, extensions, request) = request.into_parts();
         let running = self.running(request.header.as_ref())?;
+        if request.ranges.iter().any(|range| !range.end_key.is_empty() && range.end_key < range.start_key) {
+            return Err(Status::invalid_argument("a range ends before its start key"));
+        }
         let ranges = request.ranges.into_iter();
         let ranges =
             ranges.map(|range| KeyRange { start_key: range.start_key, end_key: range.end_key }).collect();
-        let scan = ScanRegions { ranges, limit: limit_of(request.limit) };
-        let routes = running.call(scan).await.map_err(status_of)?;
-        let regions = first_page(routes).into_iter().map(region).collect();
+        let (routes, admitted) = list_regions(running, &extensions, ranges, request.limit.into()).await?;
+        let regions = routes.into_iter().map(region).collect();
         let header = Some(header(running.ident.cluster_id));
-        Ok(Response::new(pdpb::BatchScanRegionsResponse { header, regions }))
+        let mut response = Response::new(pdpb::BatchScanRegionsResponse { header, regions });
+        response.extensions_mut().insert(admitted);
+        Ok(response)
     }
 
     async fn query_region(
@@ -529,11 +533,6 @@ fn until_error<T: Send + 'static>(
         let has_failed = answer.is_err();
         Some((answer, (answers, has_failed)))
     })
-}
-
-/// Converts a limit. Zero or less: none.
-fn limit_of(limit: i32) -> u32 {
-    u32::try_from(limit).unwrap_or(0)
 }
 
 #[cfg(test)]
