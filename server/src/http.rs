@@ -1,4 +1,4 @@
-//! The pages of plain HTTP: metrics, health, configuration, and the one page of PD that a TiKV client reads.
+//! The pages of plain HTTP: metrics, health and configuration.
 
 use std::sync::Arc;
 
@@ -15,18 +15,17 @@ use types::KeyMode;
 
 use crate::{
     console,
-    operator::{findings, metrics_text, readiness, visit_regions},
+    operator::{findings, metrics_text, readiness},
     state::{Phase, State, VERSION},
 };
 
-/// Returns the router of all pages.
+/// Returns the router of these pages and of the console.
 pub(crate) fn router(state: Arc<State>) -> Router {
     Router::new()
         .route("/metrics", get(metrics))
         .route("/livez", get(livez))
         .route("/readyz", get(readyz))
         .route("/config", get(config))
-        .route("/pd/api/v1/regions", get(regions))
         .with_state(Arc::clone(&state))
         .merge(console::router(state))
 }
@@ -93,21 +92,6 @@ async fn config(Extracted(state): Extracted<Arc<State>>) -> Response {
     json_response(StatusCode::OK, &body)
 }
 
-/// Returns the number of regions.
-async fn regions(Extracted(state): Extracted<Arc<State>>) -> Response {
-    let running = match state.started() {
-        Ok(running) => running,
-        Err(status) => {
-            return json_response(StatusCode::SERVICE_UNAVAILABLE, &json!({ "error": status.message() }));
-        }
-    };
-    let mut count = 0_usize;
-    match visit_regions(running, |_| count += 1).await {
-        Ok(()) => json_response(StatusCode::OK, &json!({ "count": count })),
-        Err(error) => json_response(StatusCode::SERVICE_UNAVAILABLE, &json!({ "error": error.to_string() })),
-    }
-}
-
-fn json_response(status: StatusCode, body: &serde_json::Value) -> Response {
+pub(crate) fn json_response(status: StatusCode, body: &serde_json::Value) -> Response {
     (status, [("content-type", "application/json")], format!("{body}\n")).into_response()
 }

@@ -71,7 +71,8 @@ const RULES: &[(&str, &[&str], Rule)] = &[
     ("/grpc.health.v1.Health/", &["Check", "Watch"], Rule::Open),
     ("/", &["livez", "readyz"], Rule::Open),
     ("/", &["", "console/*", "metrics", "config"], LOOK),
-    ("/pd/api/v1/", &["regions"], READ),
+    ("/pd/api/v1/", &["version", "health", "members", "leader", "stores", "store/*"], READ),
+    ("/pd/api/v1/", &["regions", "regions/*", "region/*"], READ),
 ];
 
 impl Rule {

@@ -16,7 +16,7 @@ mod split;
 mod stats;
 
 pub(crate) use self::{
-    cluster::{ClusterSummary, cluster_status},
+    cluster::{ClusterSummary, Stores, cluster_status},
     health::{Problem, RegionHealth, Share},
     map::Map,
     metrics::metrics_text,

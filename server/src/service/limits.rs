@@ -35,6 +35,12 @@ pub(crate) const LISTED_REGION_BYTES: usize = 1 << 10;
 /// The times that such a list holds a key: in the route, and then in hexadecimal, or in the fields of both old and new clients.
 pub(crate) const LISTED_KEY_COPIES: usize = 3;
 
+/// The regions after which a page of PD's HTTP API yields its thread: about a millisecond of work.
+pub(crate) const REGIONS_PER_YIELD: usize = 128;
+
+/// The regions that such a page lists for a range if the caller names no limit, as in PD.
+pub(crate) const RANGE_REGIONS_DEFAULT: i64 = 16;
+
 /// The most requests to placement that one message may cause.
 pub(crate) const REGION_QUERIES_MAX: usize = 16_384;
 

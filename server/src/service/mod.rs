@@ -57,7 +57,7 @@ impl Services {
             tonic_reflection::server::Builder::configure()
                 .register_encoded_file_descriptor_set(proto::DESCRIPTORS)
         };
-        let routes = Routes::from(http::router(state()))
+        let routes = Routes::from(http::router(state()).merge(pd::pages::router(state())))
             .add_service(tikv)
             .add_service(pd)
             .add_service(KeyspaceServer::new(pd::keyspace::Keyspace::new(state())))

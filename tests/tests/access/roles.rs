@@ -17,7 +17,7 @@ use super::{TIMEOUT, attacks, audited, channel, noted, start, words};
 
 /// One caller for each role, one whose role is revoked, and one without a certificate.
 const CALLERS: [&str; 6] = ["store-1", "client", "operator", "reader", "revoked", "nobody"];
-const PAGES: [&str; 11] = [
+const PAGES: [&str; 22] = [
     "/",
     "/console/suspects",
     "/console/answer",
@@ -28,7 +28,18 @@ const PAGES: [&str; 11] = [
     "/config",
     "/livez",
     "/readyz",
+    "/pd/api/v1/version",
+    "/pd/api/v1/health",
+    "/pd/api/v1/members",
+    "/pd/api/v1/leader",
+    "/pd/api/v1/stores",
+    "/pd/api/v1/store/1",
     "/pd/api/v1/regions",
+    "/pd/api/v1/regions/count",
+    "/pd/api/v1/regions/key",
+    "/pd/api/v1/regions/store/1",
+    "/pd/api/v1/region/id/2",
+    "/pd/api/v1/region/key/a",
 ];
 
 /// Returns the callers that docs/manual/security.md allows.
@@ -42,7 +53,7 @@ fn allowed(path: &str) -> &'static [&'static str] {
         _ if has(&["BatchCommands", "GetMembers", "/Tso", "/ScanRegions"]) || path.ends_with("/GetStore") => {
             &["store-1", "client", "operator"]
         }
-        "/pd/api/v1/regions" => &["client", "operator", "reader"],
+        _ if has(&["/pd/api/"]) => &["client", "operator", "reader"],
         _ if has(&["ClusterStatus", "/List", "GetVitals", "GetHistory"]) || PAGES.contains(&path) => {
             &["store-1", "operator", "reader"]
         }

@@ -3,7 +3,8 @@
 use anyhow::{Context, Result, ensure};
 use client::core::txn::Cluster as _;
 use proto::pdpb::{self, pd_client::PdClient};
-use tests::{Options, eventually};
+use serde_json::Value;
+use tests::{Cluster, Options, eventually, items};
 use tonic::Code;
 
 use super::{TIMEOUT, alone};
@@ -49,6 +50,64 @@ async fn the_gc_state_lists_the_safe_points_of_services() -> Result<()> {
         let barrier = state.and_then(|mut state| state.gc_barriers.pop()).context("there is no barrier")?;
         ensure!(barrier.barrier_id == "copy" && barrier.barrier_ts == safe_point, "{barrier:?}");
         ensure!((1..=3_600).contains(&barrier.ttl_seconds), "{barrier:?}");
+        Ok(())
+    })
+    .await
+}
+
+async fn page(cluster: &Cluster, path: &str) -> Result<Value> {
+    Ok(serde_json::from_str(&cluster.get(0, &format!("/pd/api/v1/{path}")).await?)?)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn pages_find_regions_by_range_store_key_and_id() -> Result<()> {
+    let cluster = alone(Options::default()).await?;
+    cluster.split_at(&["b".to_owned(), "m/".to_owned()]).await?;
+    for (path, starts) in [
+        ("regions", vec!["", "62", "6D2F"]),
+        ("regions/store/1", vec!["", "62", "6D2F"]),
+        ("regions/store/9", vec![]),
+        ("regions/key?key=c&end_key=&limit=-1", vec!["62", "6D2F"]),
+        ("regions/key?key=61&end_key=6d2f&format=hex", vec!["", "62"]),
+        ("regions/key?limit=1", vec![""]),
+    ] {
+        let list = page(&cluster, path).await?;
+        let found: Vec<_> =
+            items(&list["regions"]).iter().filter_map(|it| it["start_key"].as_str()).collect();
+        ensure!(found == starts && list["count"] == starts.len(), "{path}: {list}");
+    }
+    let last = page(&cluster, "region/key/m%2F%FF").await?;
+    ensure!(last["start_key"] == "6D2F" && last["leader"]["store_id"] == 1, "{last}");
+    assert_eq!(page(&cluster, &format!("region/id/{}", last["id"])).await?["start_key"], "6D2F");
+    assert_eq!(page(&cluster, "region/key/").await?["end_key"], "62");
+    for (path, status) in
+        [("region/id/999999", 404), ("store/9", 404), ("store/x", 400), ("stores?state=7", 400)]
+    {
+        assert_eq!(
+            cluster.get_as("operator", 0, &format!("/pd/api/v1/{path}")).await?.status,
+            status,
+            "{path}"
+        );
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn pages_show_which_store_is_down() -> Result<()> {
+    let mut cluster = Cluster::start(Options::default()).await?;
+    cluster.whole(3).await?;
+    let dead = cluster.store_id(2).await?;
+    cluster.kill(2)?;
+    eventually("the pages to show it", TIMEOUT, async || {
+        let (health, stores) = (page(&cluster, "health").await?, page(&cluster, "stores").await?);
+        ensure!(items(&health).len() == 3 && items(&stores["stores"]).len() == 3, "{health} {stores}");
+        for (member, store) in items(&health).iter().zip(items(&stores["stores"])) {
+            let is_up = member["member_id"] != dead;
+            let state = if is_up { "Up" } else { "Disconnected" };
+            ensure!(member["health"] == is_up && store["store"]["state_name"] == state, "{member} {store}");
+        }
+        ensure!(page(&cluster, "leader").await?["member_id"].as_u64().is_some_and(|id| id != dead));
+        ensure!(page(&cluster, "stores?state=1&state=2").await?["count"] == 0);
         Ok(())
     })
     .await

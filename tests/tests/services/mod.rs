@@ -287,7 +287,7 @@ async fn health_http_and_operators() {
         (&"256MiB".into(), &"true".into())
     );
     assert!(config["sheaf"]["memory_limit"].as_str().is_some_and(|size| size.ends_with("MiB")), "{config}");
-    assert_eq!(page("/pd/api/v1/regions").await, "{\"count\":1}\n");
+    assert_eq!(page("/pd/api/v1/regions/count").await, "{\"count\":1}\n");
     let metrics = page("/metrics").await;
     for name in ["sheaf_log_fsyncs_total", "process_cpu_seconds_total", "sheaf_store_regions"] {
         assert!(metrics.contains(&format!("\n{name} ")), "{name} is missing in {metrics}");

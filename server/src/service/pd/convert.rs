@@ -8,7 +8,7 @@ use types::{
 };
 
 /// The version of TiKV whose interface the store serves. Clients compare it with the version that they need.
-const PUBLIC_VERSION: &str = "8.5.0";
+pub(crate) const PUBLIC_VERSION: &str = "8.5.0";
 
 /// Returns the header of a response.
 pub(crate) fn header(cluster_id: ClusterId) -> pdpb::ResponseHeader {

@@ -4,6 +4,7 @@ pub(super) mod convert;
 pub(super) mod etcd;
 pub(super) mod keyspace;
 pub(super) mod meta_storage;
+pub(super) mod pages;
 mod region_list;
 mod safe_points;
 pub(super) mod scatter;
@@ -87,14 +88,7 @@ impl pd_server::Pd for Pd {
     ) -> Reply<pdpb::GetMembersResponse> {
         let caller = Caller::of(&request);
         let running = self.running(request.into_inner().header.as_ref())?;
-        let cluster = running.call(GetCluster).await.map_err(status_of)?;
-        let credentials = &self.state.credentials;
-        let reachable = cluster.stores.iter().filter(|record| !record.address.is_empty());
-        let members: Vec<_> = reachable.map(|record| member(record, credentials)).collect();
-        let find = |id: StoreId| members.iter().find(|member| member.member_id == id.0).cloned();
-        // Any store answers, so this one will do while the leader is not known.
-        let own = self.state.record(running.ident.store_id, running.ident.incarnation, 0);
-        let leader = cluster.placement_leader.and_then(find).unwrap_or_else(|| member(&own, credentials));
+        let (members, leader) = fetch_members(&self.state, running).await?;
         let mut answer = Response::new(pdpb::GetMembersResponse {
             header: Some(header(running.ident.cluster_id)),
             members,
@@ -432,6 +426,21 @@ impl pd_server::Pd for Pd {
             new_gc_safe_point,
         }))
     }
+}
+
+/// Returns the members, and the one that clients should take for the leader.
+async fn fetch_members(
+    state: &State,
+    running: &Running,
+) -> Result<(Vec<pdpb::Member>, pdpb::Member), Status> {
+    let cluster = running.call(GetCluster).await.map_err(status_of)?;
+    let reachable = cluster.stores.iter().filter(|record| !record.address.is_empty());
+    let members: Vec<_> = reachable.map(|record| member(record, &state.credentials)).collect();
+    let find = |id: StoreId| members.iter().find(|member| member.member_id == id.0).cloned();
+    // Any store answers, so this one will do while the leader is not known.
+    let own = state.record(running.ident.store_id, running.ident.incarnation, 0);
+    let leader = cluster.placement_leader.and_then(find).unwrap_or_else(|| member(&own, &state.credentials));
+    Ok((members, leader))
 }
 
 async fn give_timestamps(state: &State, request: &pdpb::TsoRequest) -> Result<pdpb::TsoResponse, Status> {
