@@ -5,7 +5,7 @@ use std::sync::Arc;
 use axum::{
     Router,
     extract::{Query, State as Extracted},
-    http::StatusCode,
+    http::{StatusCode, Uri},
     response::{IntoResponse, Response},
     routing::get,
 };
@@ -14,6 +14,7 @@ use serde_json::json;
 use types::KeyMode;
 
 use crate::{
+    access::Rule,
     console,
     operator::{findings, metrics_text, readiness},
     state::{Phase, State, VERSION},
@@ -28,6 +29,12 @@ pub(crate) fn router(state: Arc<State>) -> Router {
         .route("/config", get(config))
         .with_state(Arc::clone(&state))
         .merge(console::router(state))
+        .fallback(unsupported)
+}
+
+/// Answers a path that passes a rule with a wildcard, and is no page.
+async fn unsupported(uri: Uri) -> (StatusCode, String) {
+    (StatusCode::NOT_FOUND, format!("{}\n", Rule::unsupported(uri.path())))
 }
 
 /// Returns the metrics in Prometheus' text format.

@@ -117,7 +117,7 @@ impl Caller {
     /// Refuses a call of a method that has no rule. Stock clients and browsers try such methods as a matter of course, so
     /// only the attempts of callers without a role are recorded.
     pub(crate) fn refuse_unknown(&self, path: &str) -> Status {
-        let text = "there is no such method or page".to_owned();
+        let text = Rule::unsupported(path);
         Status::unimplemented(if self.is_welcome() {
             text
         } else {

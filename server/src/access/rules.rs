@@ -21,6 +21,9 @@ const LOOK: Rule = Rule::For(&[Reader, Operator, Store]);
 const READ: Rule = Rule::For(&[Reader, Client, Operator]);
 const OPERATE: Rule = Rule::Change(&[Operator]);
 
+/// The most bytes of a caller's path that an error repeats, because the error also goes into the log.
+const NAME_BYTES_MAX: usize = 128;
+
 const TIKV: &str = "/tikvpb.Tikv/";
 const PD: &str = "/pdpb.PD/";
 const ADMIN: &str = "/sheaf.admin.v1.Admin/";
@@ -79,6 +82,14 @@ impl Rule {
     /// Returns whether a store has a gRPC service with this full name.
     pub(crate) fn has_service(name: &str) -> bool {
         name.contains('.') && RULES.iter().any(|(service, ..)| service.trim_matches('/') == name)
+    }
+
+    /// Returns the answer to a call of a method or page that a store does not have.
+    pub(crate) fn unsupported(name: &str) -> String {
+        format!(
+            "there is no such method or page: Sheaf does not support {}",
+            &name[..name.floor_char_boundary(NAME_BYTES_MAX)]
+        )
     }
 
     pub(crate) fn of(path: &str) -> Option<Rule> {

@@ -90,6 +90,11 @@ impl Guard {
     /// Returns the answer to a request that no service may see.
     fn refusal<B>(&self, request: &Request<B>, rule: Option<Rule>) -> Option<Response> {
         if let Err((status, text)) = check_form(request.method(), request.version(), request.headers()) {
+            // PD's client would retry after the other statuses.
+            if status != StatusCode::FORBIDDEN && request.uri().path().starts_with("/pd/") {
+                let text = Rule::unsupported(&format!("{} {}", request.method(), request.uri().path()));
+                return Some((StatusCode::BAD_REQUEST, format!("{text}\n")).into_response());
+            }
             return Some((status, format!("{text}\n")).into_response());
         }
         let permitted = match rule {
@@ -210,6 +215,7 @@ where
             return std::future::ready(Ok(busy.into_http())).boxed();
         };
         let change = self.introduce(&mut request, rule);
+        let uri = request.uri().clone();
         let (answering, cluster_id) = (self.router.call(request), self.cluster_id());
         let (memory, unread) = (Arc::clone(&self.memory), Arc::clone(&self.unread));
         let call = self.connection.usage.begin_call();
@@ -217,6 +223,9 @@ where
             .map(move |answer| {
                 drop(call);
                 answer.map(|mut response: Response| {
+                    if is_unknown_method(response.headers()) {
+                        response = Status::unimplemented(Rule::unsupported(uri.path())).into_http();
+                    }
                     correct_status(response.headers_mut());
                     if let Some(id) = cluster_id {
                         response.headers_mut().insert(proto::CLUSTER_ID, id);
@@ -237,6 +246,12 @@ where
             })
             .boxed()
     }
+}
+
+/// Returns whether a service lacks a method that has passed a rule with a wildcard. tonic says so without a message.
+fn is_unknown_method(headers: &HeaderMap) -> bool {
+    Status::from_header_map(headers)
+        .is_some_and(|status| status.code() == tonic::Code::Unimplemented && status.message().is_empty())
 }
 
 /// Refuses requests that a web page can send.

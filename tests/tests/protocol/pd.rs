@@ -4,7 +4,11 @@ use anyhow::{Context, Result, ensure};
 use client::core::txn::Cluster as _;
 use proto::pdpb::{self, pd_client::PdClient};
 use serde_json::Value;
-use tests::{Cluster, Options, eventually, items};
+use tests::{Cluster, Options, eventually, items, unary};
+use tokio::{
+    io::{AsyncReadExt, AsyncWriteExt},
+    net::TcpStream,
+};
 use tonic::Code;
 
 use super::{TIMEOUT, alone};
@@ -111,4 +115,33 @@ async fn pages_show_which_store_is_down() -> Result<()> {
         Ok(())
     })
     .await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_unsupported_method_or_page_fails_with_its_name() -> Result<()> {
+    let cluster = alone(Options::default()).await?;
+    let channel = cluster.channel(0).await?;
+    for method in [
+        "/pdpb.PD/AllocID",
+        "/pdpb.PD/GetExternalTimestamp",
+        "/keyspacepb.Keyspace/WatchKeyspaces",
+        "/tsopb.TSO/Tso",
+        "/tikvpb.Tikv/CoprocessorStream",
+    ] {
+        let status = unary(&channel, method, "").await.err().context("it is answered")?;
+        ensure!(status.code() == Code::Unimplemented && status.message().contains(method), "{status:?}");
+    }
+    for (method, path, status) in [
+        ("GET", "/pd/api/v1/schedulers", 404),
+        ("GET", "/pd/api/v1/regions/check/miss-peer", 404),
+        ("POST", "/pd/api/v1/config", 400),
+        ("DELETE", "/pd/api/v1/store/1", 400),
+    ] {
+        let (mut stream, mut answer) = (TcpStream::connect(&cluster.addresses()[0]).await?, String::new());
+        let request = format!("{method} {path} HTTP/1.1\r\nhost: store\r\nconnection: close\r\n\r\n");
+        stream.write_all(request.as_bytes()).await?;
+        stream.read_to_string(&mut answer).await?;
+        ensure!(answer.starts_with(&format!("HTTP/1.1 {status}")) && answer.contains(path), "{answer}");
+    }
+    Ok(())
 }
