@@ -4,6 +4,7 @@
 mod examples;
 mod juicefs;
 mod keyspaces;
+mod pd;
 mod prometheus;
 mod report;
 mod scraping;
