@@ -56,4 +56,21 @@ pub enum Cause {
     Malformed(&'static str),
 }
 
+impl Cause {
+    /// The end of a refusal's text that marks a conflict. A variant of its own would break the matches of applications.
+    const CONFLICT: &str = "; a retry may succeed";
+
+    /// Returns the refusal of a request that met another transaction.
+    #[cfg(feature = "grpc")]
+    pub(crate) fn conflict(error: &crate::KeyError) -> Cause {
+        Cause::Refused(format!("{error}{}", Cause::CONFLICT))
+    }
+
+    /// Returns whether another transaction was in the way. Unlike other refusals, this one may pass.
+    #[must_use]
+    pub fn is_conflict(&self) -> bool {
+        matches!(self, Cause::Refused(text) if text.ends_with(Cause::CONFLICT))
+    }
+}
+
 pub type Result<T> = std::result::Result<T, Error>;

@@ -106,9 +106,8 @@ impl Client {
 impl From<TxnError> for Error {
     fn from(error: TxnError) -> Error {
         match error {
-            TxnError::Conflict(error) | TxnError::Refused(error) => {
-                Error::Failed(Cause::Refused(error.to_string()))
-            }
+            TxnError::Conflict(error) => Error::Failed(Cause::conflict(&error)),
+            TxnError::Refused(error) => Error::Failed(Cause::Refused(error.to_string())),
             TxnError::Request(error) => error,
         }
     }

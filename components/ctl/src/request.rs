@@ -38,6 +38,9 @@ pub(crate) fn failure(action: &str, error: &Error) -> Failure {
         return Failure::new(Code::Failed, action).because(error).hint("look with `sheaf key get`");
     }
     match error.cause() {
+        cause @ Cause::Refused(_) if cause.is_conflict() => Failure::new(Code::Unavailable, action)
+            .because(cause)
+            .hint("repeat the command; `sheaf lock list` shows the transactions in the way"),
         cause @ (Cause::Refused(_)
         | Cause::Region(RegionError::EntryTooLarge { .. } | RegionError::Session(_))) => {
             Failure::new(Code::Refused, action).because(cause)
@@ -49,5 +52,19 @@ pub(crate) fn failure(action: &str, error: &Error) -> Failure {
                 .hint("`sheaf status` says whether every region serves")
         }
         cause @ Cause::Malformed(_) => Failure::new(Code::Failed, action).because(cause),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use client::{KeyError, TxnError};
+
+    use super::*;
+
+    #[test]
+    fn a_conflict_may_pass_and_another_refusal_does_not() {
+        let code = |error: KeyError| failure("write", &TxnError::from(error).into()).code();
+        assert_eq!(code(KeyError::LockNotFound { key: "a".into() }), Code::Unavailable);
+        assert_eq!(code(KeyError::Exists { key: "a".into() }), Code::Refused);
     }
 }
