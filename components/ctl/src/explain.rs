@@ -188,7 +188,7 @@ const ENTRIES: &[Entry] = &[
     Entry {
         word: "safe-point",
         meaning: "Stores garbage-collect old MVCC versions below the safe point, and refuse reads there. The safe point follows the setting version_life, unless a service holds it or a region does not serve. Until it moves, old versions fill the disks.",
-        remedy: "Let the service that `sheaf check` names advance its safe point, or wait until its hold expires. Otherwise: sheaf status",
+        remedy: "To see the services: sheaf safe-point list. If one is gone: sheaf safe-point release SERVICE. If none holds it: sheaf status",
     },
     Entry {
         word: "scrub-overdue",

@@ -47,6 +47,7 @@ mod region;
 mod request;
 mod restart;
 mod role;
+mod safe_point;
 mod setting;
 mod settle;
 mod status;
@@ -115,6 +116,9 @@ pub enum Verb {
     /// List and end the locks of transactions.
     #[command(subcommand)]
     Lock(lock::Verb),
+    /// List and release the safe points with which services hold back garbage collection.
+    #[command(subcommand)]
+    SafePoint(safe_point::Verb),
     /// Take, verify, prune and restore backups.
     #[command(subcommand)]
     Backup(backup::Verb),
@@ -155,6 +159,7 @@ impl Verb {
                 Verb::Key(verb) => key::run(verb).await,
                 Verb::Keyspace(verb) => keyspace::run(verb).await,
                 Verb::Lock(verb) => lock::run(verb).await,
+                Verb::SafePoint(verb) => safe_point::run(verb).await,
                 Verb::Backup(verb) => backup::run(verb).await,
                 Verb::Cert(verb) => cert::run(verb).await,
                 Verb::Role(verb) => role::run(verb).await,

@@ -71,6 +71,8 @@ pub enum Feature {
     RangeRequests,
     /// The flag in store heartbeats with which a store that is out of disk space refuses entries.
     EntryRefusals,
+    /// The call with which an operator removes a service's safe point.
+    ServiceRelease,
     /// The keys in the reports of waits for locks, and the chain of waits in the answer about a deadlock.
     WaitChains,
     /// The empty raw key. Older binaries refuse a backup that has it.
@@ -126,6 +128,7 @@ impl Feature {
             | Feature::RangeRequests
             | Feature::Probes => ClusterVersion(3),
             Feature::EntryRefusals
+            | Feature::ServiceRelease
             | Feature::BackupKeyspaces
             | Feature::RestoreSafePoints
             | Feature::WaitChains

@@ -60,6 +60,10 @@ async fn old_versions_go_after_their_life_unless_a_service_holds_them() -> Resul
             found["problems"][0]["what"].as_str().is_some_and(|what| what.contains("service \"copy\"")),
             "{found}"
         );
+        ensure!(
+            found["problems"][0]["next"].to_string().contains("sheaf safe-point release 'copy'"),
+            "{found}"
+        );
         Ok(())
     })
     .await?;
@@ -73,6 +77,31 @@ async fn old_versions_go_after_their_life_unless_a_service_holds_them() -> Resul
     .await?;
     assert_eq!(client.batch_get(["a", "z"]).await?, [("a".into(), "2".into())]);
     Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_operator_releases_the_safe_point_of_a_service_that_is_gone() -> Result<()> {
+    let cluster = super::start(1).await?;
+    let client = cluster.client().await?;
+    client.put("a", "old").await?;
+    let ts = client.timestamp().await?;
+    hold(&cluster, ts, i64::MAX).await?;
+    cluster.sheaf("setting set version_life 5s --yes", 0).await?;
+    for (words, code) in [("copy", 5), ("copy --dry-run", 0), ("other --yes", 0)] {
+        cluster.sheaf(&format!("safe-point release {words}"), code).await?;
+    }
+    assert_eq!(cluster.json("safe-point list", 0).await?["services"][0]["timestamp"], ts.to_string());
+    cluster.sheaf("safe-point release copy --yes", 0).await?;
+    await_refusal(&client, ts, "old").await?;
+    eventually("the audit trail", TIMEOUT, async || {
+        let trail = cluster.sheaf("events --audit", 0).await?.output;
+        ensure!(
+            trail.lines().any(|line| line.contains("ReleaseSafePoint") && line.contains("copy")),
+            "{trail}"
+        );
+        Ok(())
+    })
+    .await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

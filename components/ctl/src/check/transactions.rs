@@ -10,7 +10,7 @@ use super::{
     kinds::{self, CONFLICT_SHARE_MIN, CONFLICTS_PER_SECOND_MIN, LAG_MAX},
     since,
 };
-use crate::{Moment, units};
+use crate::{Moment, safe_point::release_command, units};
 
 /// The age of a transaction from which its lock counts as one that stays.
 const LOCK_AGE_MAX: Duration = Duration::from_mins(1);
@@ -58,13 +58,16 @@ fn stuck_safe_point(settings: &ClusterSettings, now: WallTime) -> Option<Finding
     let (cause, next) = match service.filter(|_| settings.safe_points.gc >= settings.safe_points.txn) {
         Some((name, point)) => (
             format!("service \"{}\" holds it until {}", input::escaped(name), Moment(point.expires.0)),
-            "let that service advance its safe point, or stop it",
+            format!("if that service is gone: {}", release_command(name)),
         ),
-        None => ("a region does not serve, or its locks cannot be resolved".to_owned(), "sheaf lock list"),
+        None => (
+            "a region does not serve, or its locks cannot be resolved".to_owned(),
+            "sheaf lock list".to_owned(),
+        ),
     };
     let what = format!(
         "old MVCC versions are kept, because the safe point is {} behind: {cause}",
         units::about(lag)
     );
-    Some(Finding::new(kinds::SAFE_POINT, what, next))
+    Some(Finding::new(kinds::SAFE_POINT, what, &next))
 }

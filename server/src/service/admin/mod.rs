@@ -12,8 +12,8 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use placement::{
     AllocateIds, CancelOperation, ChangeRequest, ChangeSettings, FinalizeUpgrade, FindRegion, GetAllStores,
-    GetCluster, PinRegions, PlacementRequest, RegionChange, RegisterStore, Registered, SetStoreState,
-    SplitAt, SplitRequest, VerifyRegion,
+    GetCluster, MoveSafePoints, PinRegions, PlacementRequest, RegionChange, RegisterStore, Registered,
+    SetStoreState, SplitAt, SplitRequest, VerifyRegion,
 };
 use proto::{
     admin::{self, admin_client::AdminClient, admin_server},
@@ -522,6 +522,20 @@ impl admin_server::Admin for Admin {
         let (request, caller) = audited(request, settings_target);
         self.call(settings::checked(&self.state, &caller, request).await?).await?;
         Ok(Response::new(admin::ChangeSettingsResponse {}))
+    }
+
+    async fn release_safe_point(
+        &self,
+        request: Request<admin::ReleaseSafePointRequest>,
+    ) -> Reply<admin::ReleaseSafePointResponse> {
+        let (request, _) = audited(request, |call| format!("service {:?}", call.service));
+        self.call(MoveSafePoints {
+            service: request.service,
+            service_life: Duration::ZERO,
+            ..MoveSafePoints::default()
+        })
+        .await?;
+        Ok(Response::new(admin::ReleaseSafePointResponse {}))
     }
 
     async fn rehearse(&self, request: Request<wire::Rehearse>) -> Reply<wire::RehearseResponse> {
