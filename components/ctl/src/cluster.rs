@@ -358,6 +358,12 @@ pub(crate) fn stats_of(status: &ClusterStatusResponse, store_id: u64) -> Option<
     status.vitals.iter().find(|vitals| vitals.store_id == store_id)
 }
 
+/// Returns whether a region of this size should have been split long ago, by any store.
+pub(crate) fn is_large(status: &ClusterStatusResponse, size_bytes: u64) -> bool {
+    let split_bytes = status.stores.iter().filter_map(|store| Some(store.stats?.region_split_bytes)).max();
+    split_bytes.is_some_and(|bytes| bytes > 0 && size_bytes > 2 * bytes)
+}
+
 /// Returns the remark that an answer is not placement's, if it is not.
 pub(crate) fn memory_remark(status: &ClusterStatusResponse) -> Option<String> {
     status.is_from_memory.then(|| {

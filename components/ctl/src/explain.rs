@@ -114,8 +114,8 @@ const ENTRIES: &[Entry] = &[
     },
     Entry {
         word: "large",
-        meaning: "A region has more than twice the size at which regions are split. It is slow to move.",
-        remedy: "Split it: sheaf region split ID. A region with one key cannot be split.",
+        meaning: "A region has more than twice the size at which regions are split. It is slow to move. Usually it holds the old MVCC versions of one key, which no split can divide, or its store has reached its limit of regions.",
+        remedy: "To list them: sheaf region list --problem large. To split one, or learn why that fails: sheaf region split ID. To keep fewer versions, if no transaction lasts longer: sheaf setting set version_life 10min",
     },
     Entry {
         word: "lock",

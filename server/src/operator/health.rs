@@ -19,6 +19,8 @@ pub(crate) struct Health {
     /// The zones without which a region has no majority.
     pub(crate) vital_zones: BTreeSet<String>,
     pub(crate) shares: BTreeMap<StoreId, Share>,
+    /// The region with the most bytes.
+    pub(crate) largest: Option<RegionRoute>,
 }
 
 /// The regions with a copy on one store.
@@ -40,6 +42,9 @@ impl Health {
             return problems;
         }
         self.region_count += 1;
+        if self.largest.as_ref().is_none_or(|it| it.size.size_bytes < route.size.size_bytes) {
+            self.largest = Some(route.clone());
+        }
         let leader = route.leader.filter(|_| !problems.contains(&Problem::NoLeader));
         for peer in &route.region.peers {
             let share = self.shares.entry(peer.store_id).or_default();

@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 
 use anyhow::{Result, ensure};
-use client::{Client, Timestamp, core::txn::Cluster as _};
+use client::{Client, KeyMode, Timestamp, core::txn::Cluster as _};
 use proto::etcdserverpb::{
     MemberListRequest, RangeRequest, cluster_client::ClusterClient, kv_client::KvClient,
 };
 use proto::pdpb::{RequestHeader, UpdateServiceGcSafePointRequest, pd_client::PdClient};
-use tests::{Cluster, eventually};
+use tests::{Cluster, Options, eventually};
 
 use types::{
     memcomparable::encode_key,
@@ -99,6 +99,35 @@ async fn an_operator_releases_the_safe_point_of_a_service_that_is_gone() -> Resu
             trail.lines().any(|line| line.contains("ReleaseSafePoint") && line.contains("copy")),
             "{trail}"
         );
+        Ok(())
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn check_names_a_region_that_the_versions_of_one_key_keep_large() -> Result<()> {
+    let configuration = "region_split_size = '256KiB'".to_owned();
+    let cluster =
+        Cluster::start(Options { stores: 1, keys: KeyMode::Txn, configuration, ..Options::default() })
+            .await?;
+    let client = cluster.client().await?;
+    for round in 0..40 {
+        client.put("hot", crate::disks::value(round, 32 << 10)).await?;
+    }
+    let advice = async || {
+        let address = &cluster.addresses()[0];
+        anyhow::Ok(tests::Verb::run(&["check", "--only", "regions", "--addr", address]).await?.output)
+    };
+    eventually("the finding", TIMEOUT, async || {
+        let said = advice().await?;
+        ensure!(said.contains("region 2 has") && said.contains("setting set version_life"), "{said}");
+        Ok(())
+    })
+    .await?;
+    cluster.sheaf("setting set version_life 5s --yes", 0).await?;
+    eventually("its end", TIMEOUT, async || {
+        let said = advice().await?;
+        ensure!(said.contains("attention") && !said.contains("region_split_size"), "{said}");
         Ok(())
     })
     .await

@@ -18,7 +18,7 @@ use crate::{
     Code, Context, Result,
     backup::records::Records,
     cert::EXPIRY_WARNING,
-    cluster::{StoreLine, stats_of, store_lines},
+    cluster::{StoreLine, is_large, stats_of, store_lines},
     links::{DelayedLane, stuck_appends},
     moment::Moment,
     output::{Answer, Reading},
@@ -146,6 +146,7 @@ pub(crate) fn findings(status: &ClusterStatusResponse) -> Vec<Finding> {
         );
     }
     found.extend(of_scrub(status));
+    found.extend(of_largest_region(status));
     found.extend(links::findings(status));
     found.extend(status.vitals.iter().flat_map(connections::findings));
     found.extend(of_backups(&Records::of(status)));
@@ -209,6 +210,20 @@ fn of_scrub(status: &ClusterStatusResponse) -> Option<Finding> {
         units::have(count)
     );
     Some(Finding::new(kinds::SCRUB_OVERDUE, what, "sheaf region list --sort verified"))
+}
+
+fn of_largest_region(status: &ClusterStatusResponse) -> Option<Finding> {
+    let region = status.largest_region.filter(|region| is_large(status, region.size_bytes))?;
+    let (id, size) = (region.region_id, units::estimated(&units::size(region.size_bytes)));
+    let what = format!("region {id} has {size}, more than twice region_split_size");
+    let mut finding = Finding::new(kinds::LARGE, what, &format!("sheaf region split {id}"));
+    if region.has_versions {
+        finding.next.push(
+            "if it holds the versions of one key, keep fewer: sheaf setting set version_life DURATION"
+                .to_owned(),
+        );
+    }
+    Some(finding)
 }
 
 fn of_backups(records: &Records) -> impl Iterator<Item = Finding> {

@@ -12,7 +12,7 @@ use serde_json::json;
 use super::{List, pins};
 use crate::{
     Code, Context, Failure, Result,
-    cluster::{ListedRegion, StoreLine, is_voter, region_of, stats_of, store_lines},
+    cluster::{ListedRegion, StoreLine, is_large, is_voter, region_of, stats_of, store_lines},
     key_format::KeyFormat,
     keyspace_args::{KeyspaceArgs, settings_of},
     moment::Moment,
@@ -198,9 +198,7 @@ impl Line {
         let Region { id, range, mut peers, .. } = region_of(view);
         peers.sort_unstable_by_key(|peer| peer.store_id);
         let problems = found.problems.iter().copied().filter(|it| *it != RegionProblem::Unspecified);
-        let split_bytes =
-            status.stores.iter().filter_map(|store| Some(store.stats?.region_split_bytes)).max();
-        let is_large = split_bytes.is_some_and(|bytes| bytes > 0 && view.size_bytes > 2 * bytes);
+        let is_large = is_large(status, view.size_bytes);
         let problems: Vec<_> = problems.map(word_of).chain(is_large.then(|| "large".to_owned())).collect();
 
         let mut words = problems.clone();

@@ -21,6 +21,12 @@ pub(crate) fn status_response(
     let ClusterSummary { cluster, stores, health, has_only_own_regions, copies_wanted, warnings } = status;
     let by_store =
         |part: fn(&Share) -> u64| health.shares.iter().map(|(id, share)| (id.0, part(share))).collect();
+    let txn_range = cluster.settings.key_mode.txn_range();
+    let largest_region = health.largest.as_ref().map(|route| admin::LargestRegion {
+        region_id: route.region.id.0,
+        size_bytes: route.size.size_bytes,
+        has_versions: txn_range.is_some_and(|range| range.overlaps(&route.region.range)),
+    });
     admin::ClusterStatusResponse {
         settings: Some(cluster.settings.into()),
         placement_group: placement_group.map(Into::into),
@@ -47,6 +53,7 @@ pub(crate) fn status_response(
         used_bytes: by_store(|share| share.size_bytes),
         region_counts: by_store(|share| share.region_count),
         leader_counts: by_store(|share| share.leader_count),
+        largest_region,
         ..Default::default()
     }
 }
