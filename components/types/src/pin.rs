@@ -44,6 +44,12 @@ impl Pin {
         self.until.is_some_and(|until| until <= now)
     }
 
+    /// Returns whether balancing must leave the region's replica on this store, if it has one there.
+    #[must_use]
+    pub fn holds_replica_on(&self, id: StoreId) -> bool {
+        self.kind == PinKind::Copies || self.store_id == Some(id)
+    }
+
     /// Returns false if it names a store on which none of these peers votes.
     #[must_use]
     pub fn fits(&self, peers: &[PeerIdentity]) -> bool {

@@ -66,6 +66,24 @@ async fn orders_outlast_balancing_merges_and_a_restart_but_not_a_drain() -> Resu
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn unpin_names_the_parts_of_a_region_and_releases_no_others() -> Result<()> {
+    let cluster = Cluster::start(Options::default()).await?;
+    cluster.settle(3).await?;
+    order(&cluster, "region pin 2 --only replicas").await?;
+    order(&cluster, "region split --at b --at c --at d --at e").await?;
+    await_text(&cluster, "region pins", "9 pins").await?;
+    let gap = cluster.json("region find d", 0).await?["id"].take();
+    order(&cluster, &format!("region unpin {gap} --only replicas")).await?;
+    let said = cluster.sheaf("region unpin 2 --yes", 0).await?.output;
+    ensure!(said.contains("stays on 2 more regions"), "{said}");
+    order(&cluster, said.trim_end().rsplit("sheaf ").next().unwrap_or_default()).await?;
+    // The four splits stay, and the replicas behind the gap.
+    await_text(&cluster, "region pins", "5 pins").await?;
+    order(&cluster, "region unpin --all").await?;
+    await_text(&cluster, "region pins", "0 pins").await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_repair_overrules_a_pin_and_says_why() -> Result<()> {
     let mut cluster = Cluster::start(Options::default()).await?;
     cluster.settle(3).await?;

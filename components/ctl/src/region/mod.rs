@@ -8,6 +8,7 @@ pub(crate) mod pins;
 pub(crate) mod show;
 mod split;
 pub(crate) mod top;
+mod unpin;
 mod verify;
 
 use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
@@ -141,8 +142,10 @@ pub enum Verb {
         reading: Reading,
     },
     /// Let placement move and merge a region again.
-    #[command(after_help = "Example: sheaf region unpin 2 --yes")]
-    Unpin(pins::Choice),
+    #[command(
+        after_help = "Example: sheaf region unpin 2 --with-parts --yes\nExample: sheaf region unpin --all --yes"
+    )]
+    Unpin(unpin::Args),
 }
 
 /// The flags of `region list`.
@@ -296,8 +299,8 @@ pub(crate) async fn run(verb: Verb) -> Result<Code> {
             reading.show(async |context| verify::answer(context, region.region_id).await).await
         }
         Verb::Lead(args) => change::lead(&args).await,
-        Verb::Pin(args) => pins::change(&args, true).await,
-        Verb::Unpin(args) => pins::change(&args, false).await,
+        Verb::Pin(args) => pins::pin(&args).await,
+        Verb::Unpin(args) => unpin::run(&args).await,
         Verb::Pins { key_format, reading } => {
             reading.show(async |context| pins::list(context, key_format).await).await
         }

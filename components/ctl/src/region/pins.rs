@@ -1,4 +1,4 @@
-//! The pins of regions: the flags of orders, and the verbs that list, make and release pins.
+//! The pins of regions: the flags of orders, and the verbs that list and make pins.
 
 use std::time::Duration;
 
@@ -37,7 +37,7 @@ pub(super) struct Pinning {
     pin_for: Option<Duration>,
 }
 
-/// The flags of `region pin` and `region unpin`.
+/// The flags of `region pin`.
 #[derive(clap::Args)]
 pub struct Choice {
     #[command(flatten)]
@@ -50,7 +50,7 @@ pub struct Choice {
 }
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
-enum Kind {
+pub(super) enum Kind {
     /// The region is not merged with its left neighbour.
     Split,
     /// Its replicas stay on their stores.
@@ -105,53 +105,51 @@ impl Pinning {
 }
 
 /// Returns the cluster version, unless it cannot keep a pin: an older store would ignore the pin, and report success.
-async fn checked_version(context: &Context, time: PinTime) -> Result<ClusterVersion> {
+pub(super) async fn checked_version(context: &Context, time: PinTime) -> Result<ClusterVersion> {
     let version = ClusterVersion::of_field(context.settings().await?.0.cluster_version);
     time.check(version).map(|()| version).map_err(|reason| Failure::new(Code::Refused, reason))
 }
 
-pub(super) async fn change(Choice { region, only, changing }: &Choice, is_pinned: bool) -> Result<Code> {
+impl Kind {
+    /// Returns the kinds that the flag `--only` leaves.
+    pub(super) fn chosen(only: Option<Kind>) -> Vec<PinKind> {
+        match only {
+            None => PinKind::ALL.to_vec(),
+            Some(Kind::Split) => vec![PinKind::Split],
+            Some(Kind::Copies) => vec![PinKind::Copies],
+            Some(Kind::Leader) => vec![PinKind::Leader],
+        }
+    }
+}
+
+pub(super) async fn pin(Choice { region, only, changing }: &Choice) -> Result<Code> {
     let (context, region_id) = (changing.endpoints.context()?, region.region_id);
     checked_version(&context, PinTime::UntilReleased).await?;
-    let kind = only.map(|kind| match kind {
-        Kind::Split => PinKind::Split,
-        Kind::Copies => PinKind::Copies,
-        Kind::Leader => PinKind::Leader,
-    });
-    let present = lines(&context.region(region_id).await?.view, KeyFormat::Text);
-    let chosen = PinKind::ALL
-        .into_iter()
-        .filter(|it| kind.is_none_or(|kind| kind == *it))
-        .map(|kind| kind.to_string());
-    let names: Vec<_> =
-        chosen.filter(|name| is_pinned || present.iter().any(|pin| pin.noun == *name)).collect();
-    let subject = match names.split_last() {
-        None => format!("nothing: region {region_id} has no such pin. `sheaf region pins` lists them"),
-        Some((only, [])) => format!("the {only} of region {region_id}"),
-        Some((last, others)) => format!("the {} and {last} of region {region_id}", others.join(", ")),
-    };
-    let (time, verb, consequences, done) = match is_pinned {
-        true => (
-            PinTime::UntilReleased,
-            "pin",
-            format!("Placement will keep {subject} until `sheaf region unpin`"),
-            "Pinned",
-        ),
-        false => (PinTime::NONE, "unpin", format!("This will unpin {subject}"), "Unpinned"),
-    };
-    let action = format!("{verb} region {region_id}");
-    let request = wire::PinRegions {
-        region_ids: vec![region_id],
-        kinds: Vec::from_iter(kind).into_wire(),
-        time: time.into_wire(),
-        author: String::new(),
-    };
+    context.region(region_id).await?;
+    let kinds = Kind::chosen(*only);
+    let (action, subject) =
+        (format!("pin region {region_id}"), format!("{} of region {region_id}", nouns(&kinds)));
+    let request = request(vec![region_id], kinds, PinTime::UntilReleased);
     changing.rehearse(&context, &action, Change::PinRegions(request.clone())).await?;
-    if changing.is_agreed(&consequences)? {
+    if changing.is_agreed(&format!("Placement will keep {subject} until `sheaf region unpin`"))? {
         context.request(&action, async |mut admin| admin.pin_regions(request.clone()).await).await?;
-        print_line(&format!("{done} {subject}"));
+        print_line(&format!("Pinned {subject}"));
     }
     Ok(Code::Done)
+}
+
+pub(super) fn request(region_ids: Vec<u64>, kinds: Vec<PinKind>, time: PinTime) -> wire::PinRegions {
+    wire::PinRegions { region_ids, kinds: kinds.into_wire(), time: time.into_wire(), author: String::new() }
+}
+
+/// Returns the subjects of pins in words, such as `the replicas and leader`.
+pub(super) fn nouns(kinds: &[PinKind]) -> String {
+    let names: Vec<_> = kinds.iter().map(PinKind::to_string).collect();
+    match names.split_last() {
+        None => "nothing".to_owned(),
+        Some((only, [])) => format!("the {only}"),
+        Some((last, others)) => format!("the {} and {last}", others.join(", ")),
+    }
 }
 
 pub(crate) async fn list(context: &Context, format: KeyFormat) -> Result<Answer> {

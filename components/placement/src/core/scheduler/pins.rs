@@ -48,7 +48,7 @@ impl RegionSummary<'_> {
 
     /// Returns whether balancing may take the copy from this store.
     pub(super) fn may_leave(&self, id: StoreId) -> bool {
-        self.pins.iter().all(|pin| pin.kind != PinKind::Copies) && self.pinned_leader() != Some(id)
+        !self.pins.iter().any(|pin| pin.holds_replica_on(id))
     }
 
     /// Returns whether balancing may choose the leader.
