@@ -166,6 +166,11 @@ const ENTRIES: &[Entry] = &[
         remedy: "Lower the load, or find the limit: sheaf check, sheaf top. Then split hot regions, add stores, or raise memory_limit.",
     },
     Entry {
+        word: "pinned",
+        meaning: "Permanent pins keep replicas on a store that is nearly full, or that has far more than another. Regions inherit pins when they split, so one old pin can cover much of the data.",
+        remedy: "To see them: sheaf region pins. To let balancing move the replicas: sheaf region unpin --store ID",
+    },
+    Entry {
         word: "processor",
         meaning: "The stores are short of CPU: their threads are runnable but wait to be scheduled.",
         remedy: "Look for other programs on the machines with `top`. If there are none, add cores or stores.",

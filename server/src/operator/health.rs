@@ -28,6 +28,8 @@ pub(crate) struct Health {
 pub(crate) struct Share {
     pub(crate) region_count: u64,
     pub(crate) leader_count: u64,
+    /// The replicas that a permanent pin keeps there.
+    pub(crate) pinned_count: u64,
     pub(crate) size_bytes: u64,
 }
 
@@ -49,6 +51,9 @@ impl Health {
         for peer in &route.region.peers {
             let share = self.shares.entry(peer.store_id).or_default();
             share.region_count += 1;
+            share.pinned_count += u64::from(
+                route.pins.iter().any(|pin| pin.until.is_none() && pin.holds_replica_on(peer.store_id)),
+            );
             share.leader_count += u64::from(leader.is_some_and(|leader| leader.id == peer.id));
             share.size_bytes += route.size.size_bytes;
         }

@@ -84,6 +84,24 @@ async fn unpin_names_the_parts_of_a_region_and_releases_no_others() -> Result<()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn check_names_the_pins_that_keep_a_new_store_empty() -> Result<()> {
+    let mut cluster = Cluster::start(Options::default()).await?;
+    cluster.settle(3).await?;
+    order(&cluster, "region pin 2 --only replicas").await?;
+    order(&cluster, "region split --at b --at c --at d --at e").await?;
+    cluster.set_balancing(true).await?;
+    cluster.add_store()?;
+    eventually("the finding", TIMEOUT, async || {
+        let found = cluster.json("check --only regions", 11).await?["problems"][0].take();
+        ensure!(found["code"] == "pinned" && found["stores"][1] == 4, "{found}");
+        order(&cluster, &found["next"][0].as_str().unwrap_or_default().replace("sheaf ", "")).await
+    })
+    .await?;
+    await_text(&cluster, "region list --no-header --columns stores", ",4").await?;
+    eventually("its end", TIMEOUT, async || cluster.sheaf("check --only regions", 0).await.map(drop)).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_repair_overrules_a_pin_and_says_why() -> Result<()> {
     let mut cluster = Cluster::start(Options::default()).await?;
     cluster.settle(3).await?;

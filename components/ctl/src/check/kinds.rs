@@ -22,6 +22,7 @@ pub(super) const NO_WRITES: Kind = ("no-writes", Topic::Regions, Unavailable);
 pub(super) const FEW_COPIES: Kind = ("few-copies", Topic::Regions, Wrong);
 pub(super) const SCRUB_OVERDUE: Kind = ("scrub-overdue", Topic::Regions, Wrong);
 pub(super) const LARGE: Kind = ("large", Topic::Regions, Soon);
+pub(super) const PINNED: Kind = ("pinned", Topic::Regions, Soon);
 pub(super) const DOWN: Kind = ("down", Topic::Stores, Wrong);
 pub(super) const DRAINING: Kind = ("draining", Topic::Stores, Wrong);
 pub(super) const UNFIT: Kind = ("unfit", Topic::Stores, Wrong);

@@ -4,6 +4,7 @@ mod clocks;
 mod connections;
 pub(crate) mod kinds;
 mod links;
+mod pins;
 mod speed;
 mod transactions;
 
@@ -145,6 +146,7 @@ pub(crate) fn findings(status: &ClusterStatusResponse) -> Vec<Finding> {
                 .map(|finding| Finding { stores: vec![store.id], ..finding }),
         );
     }
+    found.extend(pins::finding(status, &stores, &found));
     found.extend(of_scrub(status));
     found.extend(of_largest_region(status));
     found.extend(links::findings(status));

@@ -53,6 +53,7 @@ pub(crate) fn status_response(
         used_bytes: by_store(|share| share.size_bytes),
         region_counts: by_store(|share| share.region_count),
         leader_counts: by_store(|share| share.leader_count),
+        pinned_counts: by_store(|share| share.pinned_count),
         largest_region,
         ..Default::default()
     }
