@@ -72,6 +72,7 @@ async fn unpin_names_the_parts_of_a_region_and_releases_no_others() -> Result<()
     order(&cluster, "region pin 2 --only replicas").await?;
     order(&cluster, "region split --at b --at c --at d --at e").await?;
     await_text(&cluster, "region pins", "9 pins").await?;
+    await_text(&cluster, "events", "region 2 gets a permanent pin of its replicas\n").await?;
     let gap = cluster.json("region find d", 0).await?["id"].take();
     order(&cluster, &format!("region unpin {gap} --only replicas")).await?;
     let said = cluster.sheaf("region unpin 2 --yes", 0).await?.output;

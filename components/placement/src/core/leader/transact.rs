@@ -187,6 +187,8 @@ impl Serving {
             Row::Verified(id, row) if row.is_disputed && self.cluster.find_region(*id).is_none() => {
                 self.scrubs.want(*id)
             }
+            // A region that the directory lacks is a new part, which only inherits its pins.
+            Row::Pins(id, pins) if self.cluster.find_region(*id).is_some() => self.pins.tell_new(*id, pins),
             Row::Bound(_) => self.timestamps.on_bound_committed(),
             Row::Address(..)
             | Row::Learners(..)

@@ -1,8 +1,8 @@
-//! The pins that are not met, and the events that say why.
+//! The events about pins: new ones, and those that are not met.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use types::{PinKind, RegionId};
+use types::{Pin, PinKind, RegionId};
 
 use super::{Displaced, Pins};
 use crate::core::{
@@ -10,6 +10,17 @@ use crate::core::{
 };
 
 impl Pins {
+    /// Names the permanent pins that a row adds. A temporary pin comes with every order, whose own event stands for it.
+    pub(crate) fn tell_new(&self, id: RegionId, pins: &[Pin]) {
+        let terms = |pin: &Pin| (pin.kind, pin.store_id, pin.until);
+        let is_new =
+            |pin: &&Pin| pin.until.is_none() && self.of(id).iter().all(|old| terms(old) != terms(pin));
+        for Pin { kind, .. } in pins.iter().filter(is_new) {
+            let region = id.0;
+            tracing::info!(name: telemetry::EVENT, region, "region {region} gets a permanent pin of its {kind}");
+        }
+    }
+
     /// Names the pins against which an operation of placement changes the copies.
     pub(crate) fn tell_overruled_copies(
         &self,
