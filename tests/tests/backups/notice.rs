@@ -50,7 +50,9 @@ async fn only_an_operator_copies_the_keys_and_the_trail_shows_it() -> Result<()>
     eventually("the trail", TIMEOUT, async || {
         let trail = cluster.sheaf("events --audit -o jsonl", 0).await?.output;
         ensure!(
-            ["Hold", "Pin", "is complete", "begins", "ends"].iter().all(|word| trail.contains(word)),
+            ["Hold", "Pin", "backup snapshot", "is complete", "begins", "ends"]
+                .iter()
+                .all(|word| trail.contains(word)),
             "{trail}"
         );
         Ok(())

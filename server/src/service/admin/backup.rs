@@ -49,7 +49,7 @@ impl Backup {
     }
 
     async fn audited_step(&self, step: CutStep, request: Request<CutRequest>) -> Reported {
-        self.step(step, audited(request, |call| format!("pin {:016x}", call.pin_id)).0).await
+        self.step(step, audited(request, |call| format!("backup snapshot {:016x}", call.pin_id)).0).await
     }
 }
 
