@@ -195,7 +195,7 @@ impl<O: Objects> Repository<O> {
 }
 
 impl<'a, O: Objects, S: Stores> Upload<'a, O, S> {
-    /// Takes those chunks of `base` for reuse that exist, with their sizes.
+    /// Takes those chunks of `base` for reuse that exist, with their sizes, and are not marked as corrupt.
     async fn new(
         repository: &'a Repository<O>,
         stores: &'a S,
@@ -205,7 +205,7 @@ impl<'a, O: Objects, S: Stores> Upload<'a, O, S> {
         base: Option<Manifest>,
     ) -> Result<Upload<'a, O, S>> {
         let (mut sizes, mut ranges) =
-            (repository.chunks().await?, base.map(|base| base.ranges).unwrap_or_default());
+            (repository.unmarked_chunks().await?, base.map(|base| base.ranges).unwrap_or_default());
         let exists = |chunk: &Chunk| chunk.is_among(&sizes);
         let chunks = ranges.iter().flat_map(|range| &range.chunks).filter(|chunk| exists(chunk));
         let chunks = chunks.map(|chunk| (chunk.sha256.clone(), chunk.clone())).collect();

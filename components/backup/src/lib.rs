@@ -41,6 +41,7 @@ pub use self::{
         id::BackupId,
         key::{Key, KeyFlaw},
         manifest::{Manifest, Origin, Totals},
+        repair::Repaired,
     },
     restore::{
         Restore, RestoreOptions, abandon,

@@ -142,6 +142,7 @@ impl<O: Objects> Repository<O> {
         let unused = self.unused_chunks(&mut pruned).await?;
         let deletions = stream::iter(unused.keys()).map(|name| self.objects.delete(name));
         deletions.buffer_unordered(CONCURRENCY).try_collect::<()>().await?;
+        self.drop_orphaned_marks().await?;
         Ok(Pruned { chunk_count: unused.len() as u64, freed_bytes: unused.values().sum(), ..pruned })
     }
 

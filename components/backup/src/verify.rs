@@ -1,12 +1,14 @@
 //! The check of a repository's objects.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use futures::{StreamExt, TryStreamExt, stream};
 use serde::Serialize;
 use types::KeyRange;
 
-use crate::{BackupId, Error, Objects, Progress, Repository, Result, limits::CONCURRENCY};
+use crate::{
+    BackupId, Error, Objects, Progress, Repository, Result, limits::CONCURRENCY, repository::manifest::Chunk,
+};
 
 /// The result of a check.
 #[derive(Debug, Default)]
@@ -17,6 +19,8 @@ pub struct Verified {
     pub damage: Vec<Damage>,
     /// The backups that were pruned during the check. They are neither sound nor damaged.
     pub pruned: Vec<BackupId>,
+    /// The names of the chunks without damage.
+    pub(crate) intact: BTreeSet<String>,
 }
 
 /// An object that is missing, cut or changed.
@@ -26,6 +30,9 @@ pub struct Damage {
     pub cause: String,
     /// The backups that need it.
     pub backups: Vec<BackupId>,
+    /// `None` for a manifest.
+    #[serde(skip)]
+    pub(crate) chunk: Option<Chunk>,
 }
 
 impl<O: Objects> Repository<O> {
@@ -39,32 +46,34 @@ impl<O: Objects> Repository<O> {
                         chunks.entry(chunk.name()).or_insert_with(|| (chunk.clone(), Vec::new())).1.push(*id);
                     }
                 }
-                Err(error) => damage.push(Damage::of(error, vec![*id])?),
+                Err(error) => damage.push(Damage::of(error, vec![*id], None)?),
             }
         }
         let (chunk_count, stored_bytes) =
             (chunks.len() as u64, chunks.values().map(|(chunk, _)| chunk.object_bytes).sum());
         progress.begin("verifying", stored_bytes);
+        let mut intact: BTreeSet<_> = chunks.keys().cloned().collect();
         let checks = stream::iter(chunks.into_values()).map(|(chunk, backups)| async move {
             let read = self.pairs(&chunk).await;
             progress.advance(chunk.object_bytes);
-            read.err().map(|error| Damage::of(error, backups)).transpose()
+            read.err().map(|error| Damage::of(error, backups, Some(chunk))).transpose()
         });
         let found: Vec<_> = checks.buffered(CONCURRENCY).try_collect().await?;
         damage.extend(found.into_iter().flatten());
+        damage.iter().for_each(|damage| _ = intact.remove(&damage.object));
         let left = self.list().await?.complete;
         damage.iter_mut().for_each(|damage| damage.backups.retain(|id| left.contains(id)));
         damage.retain(|damage| !damage.backups.is_empty());
         let pruned = ids.iter().copied().filter(|id| !left.contains(id)).collect();
-        Ok(Verified { chunk_count, stored_bytes, damage, pruned })
+        Ok(Verified { chunk_count, stored_bytes, damage, pruned, intact })
     }
 }
 
 impl Damage {
     /// Returns the damage that an error shows, or the error if it is of another kind.
-    fn of(error: Error, backups: Vec<BackupId>) -> Result<Damage> {
+    fn of(error: Error, backups: Vec<BackupId>, chunk: Option<Chunk>) -> Result<Damage> {
         if let Error::Damaged { object, cause } = error {
-            Ok(Damage { object, cause, backups })
+            Ok(Damage { object, cause, backups, chunk })
         } else {
             Err(error)
         }

@@ -1,4 +1,4 @@
-//! The state of each backup, as far as manifests and the sizes of chunks show it.
+//! The state of each backup, as far as manifests and the sizes and marks of chunks show it.
 
 use serde::Serialize;
 use types::KeyRange;
@@ -22,7 +22,7 @@ pub struct Entry {
 #[serde(into = "&str")]
 pub enum State {
     Unfinished,
-    /// Its manifest is sound, and each chunk is there with its size. Only [`Repository::verify`] reads the chunks.
+    /// Its manifest is sound, and each chunk is there with its size and without a mark. Only [`Repository::verify`] reads the chunks.
     Complete,
     Damaged,
     /// It is complete, but has a region whose replicas differed. It can be restored, and replaces no other backup.
@@ -43,7 +43,7 @@ pub struct Summary {
 impl<O: Objects> Repository<O> {
     /// Describes one backup, or all of them, the oldest first.
     pub async fn catalog(&self, only: Option<BackupId>) -> Result<Vec<Entry>> {
-        let (listing, sizes) = (self.list().await?, self.chunks().await?);
+        let (listing, sizes) = (self.list().await?, self.unmarked_chunks().await?);
         let mut entries = Vec::new();
         for &id in
             listing.complete.union(&listing.unfinished).filter(|id| only.is_none_or(|only| only == **id))

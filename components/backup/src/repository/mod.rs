@@ -5,7 +5,7 @@
 //! ```
 //!
 //! - **B1** The manifest is written last, under a claim, and only if all its chunks exist and its ranges have no gap.
-//! - **B2** A sound chunk never changes. A chunk's name has the backup that uploaded it.
+//! - **B2** An intact chunk's content never changes. A chunk's name has the backup that uploaded it.
 //! - **B3** A backup writes `started`, once, before it chooses chunks to reuse. Pruning deletes manifests first, no chunk while
 //!   a backup is unfinished, and none that a [claim] names.
 //! - **B4** Every later binary restores every backup.
@@ -19,6 +19,7 @@ pub(crate) mod id;
 pub(crate) mod key;
 pub(crate) mod manifest;
 mod object;
+pub(crate) mod repair;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -125,16 +126,20 @@ impl<O: Objects> Repository<O> {
     /// Reads a chunk, and compares it with its line in a manifest.
     pub(crate) async fn pairs(&self, chunk: &Chunk) -> Result<Vec<StoredPair>> {
         let name = chunk.name();
-        let content = match self.get(&name, CHUNK_BYTES_MAX).await {
-            Err(Error::Key(_)) => return Err(Error::damaged(&name, "is not encrypted as its manifest is")),
-            read => read?,
-        };
+        let content = self.chunk_content(&name).await?;
         let pairs = chunk::decode(&content).filter(|pairs| {
             chunk::hash(&content, self.key.as_ref()) == chunk.sha256
                 && pairs.len() as u64 == chunk.pair_count
                 && pairs.first().is_some_and(|pair| pair.key == chunk.first_key)
         });
         pairs.ok_or_else(|| Error::damaged(&name, "does not match its manifest"))
+    }
+
+    async fn chunk_content(&self, name: &str) -> Result<Bytes> {
+        match self.get(name, CHUNK_BYTES_MAX).await {
+            Err(Error::Key(_)) => Err(Error::damaged(name, "is not encrypted as its manifest is")),
+            read => read,
+        }
     }
 
     /// Returns the names and sizes of all chunks.

@@ -6,7 +6,7 @@ use backup::{Key, KeyFlaw};
 
 use super::*;
 
-fn open(objects: &MemObjects, key: Option<u8>) -> Result<Repository<MemObjects>> {
+pub(super) fn open(objects: &MemObjects, key: Option<u8>) -> Result<Repository<MemObjects>> {
     static NONCE: AtomicU8 = AtomicU8::new(0);
     let key = key.map(|byte| Key::new(&[byte; 32], || [NONCE.fetch_add(1, Ordering::Relaxed); 12]));
     block_on(Repository::open(objects.clone(), key))

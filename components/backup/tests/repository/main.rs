@@ -4,6 +4,7 @@ mod disputes;
 mod encryption;
 mod interleavings;
 mod pruning;
+mod repairs;
 
 use std::time::Duration;
 

@@ -1,0 +1,91 @@
+//! The repair of corrupt chunks, and the marks of those that stay corrupt.
+//!
+//! Backups share chunks, so one flipped bit can cost many of them, and a listing shows only sizes. A full backup uploads unchanged
+//! data again under the same hash, and such a duplicate can replace the corrupt chunk. Any other corrupt chunk gets a *mark*, an
+//! empty object beside it, so that no command takes its backups for complete. The chunk itself stays: the read may have been at fault.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+
+use super::{chunk, manifest::Chunk};
+use crate::{BackupId, Objects, Repository, Result, Verified, error::unless_damaged};
+
+/// The end of a mark's name, behind the name of its chunk. Older binaries ignore such an object.
+const MARK: &str = ".corrupt";
+
+/// The result of a repair.
+#[derive(Debug, Default)]
+pub struct Repaired {
+    pub chunk_count: u64,
+    /// The verified backups that still cannot be restored in full.
+    pub corrupt: BTreeSet<BackupId>,
+}
+
+impl<O: Objects> Repository<O> {
+    /// Replaces or marks each chunk that a verification has found corrupt, and unmarks the others. It is safe to repeat.
+    pub async fn repair(&self, verified: &Verified) -> Result<Repaired> {
+        let (objects, mut repaired) = (self.objects.list("chunks").await?, Repaired::default());
+        let uploaders: BTreeSet<_> = objects.keys().filter_map(|name| Chunk::uploader(name)).collect();
+        let mut intact: BTreeSet<&str> = verified.intact.iter().map(String::as_str).collect();
+        for damage in &verified.damage {
+            if let Some(chunk) = &damage.chunk {
+                let names = uploaders.iter().rev().map(|id| Chunk::name_of(*id, &chunk.sha256));
+                if self.replace(chunk, names.filter(|name| objects.contains_key(name))).await? {
+                    repaired.chunk_count += 1;
+                    intact.insert(&damage.object);
+                    continue;
+                }
+                self.objects.put(&mark_of(&damage.object), Bytes::new()).await?;
+            }
+            repaired.corrupt.extend(&damage.backups);
+        }
+        for name in marked(&objects).filter(|name| intact.contains(name)) {
+            self.objects.delete(&mark_of(name)).await?;
+        }
+        Ok(repaired)
+    }
+
+    /// Returns the names and sizes of the chunks that are not known to be corrupt.
+    pub(crate) async fn unmarked_chunks(&self) -> Result<BTreeMap<String, u64>> {
+        let mut objects = self.objects.list("chunks").await?;
+        let corrupt: BTreeSet<_> = marked(&objects).map(str::to_owned).collect();
+        objects.retain(|name, _| Chunk::uploader(name).is_some() && !corrupt.contains(name));
+        Ok(objects)
+    }
+
+    /// Deletes the marks of chunks that are gone.
+    pub(crate) async fn drop_orphaned_marks(&self) -> Result<()> {
+        let objects = self.objects.list("chunks").await?;
+        for name in marked(&objects).filter(|name| !objects.contains_key(*name)) {
+            self.objects.delete(&mark_of(name)).await?;
+        }
+        Ok(())
+    }
+
+    /// Writes a chunk again, from the first of these objects that has its content. Returns whether it then reads back intact.
+    async fn replace(&self, chunk: &Chunk, sources: impl Iterator<Item = String>) -> Result<bool> {
+        for source in sources {
+            let Some(content) = unless_damaged(self.chunk_content(&source).await)? else { continue };
+            // The encryption covers the name, so a plain copy would not do.
+            let object = self.seal(&chunk.name(), &content);
+            // Manifests have the size, which another version of the compression may not reproduce.
+            if chunk::hash(&content, self.key.as_ref()) == chunk.sha256
+                && object.len() as u64 == chunk.object_bytes
+            {
+                self.objects.put(&chunk.name(), object).await?;
+                return Ok(unless_damaged(self.pairs(chunk).await)?.is_some());
+            }
+        }
+        Ok(false)
+    }
+}
+
+fn mark_of(chunk_name: &str) -> String {
+    format!("{chunk_name}{MARK}")
+}
+
+/// Returns the names of the chunks that have a mark among these objects.
+fn marked(objects: &BTreeMap<String, u64>) -> impl Iterator<Item = &str> {
+    objects.keys().filter_map(|name| name.strip_suffix(MARK)).filter(|name| Chunk::uploader(name).is_some())
+}
