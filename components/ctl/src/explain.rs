@@ -23,6 +23,11 @@ struct Entry {
 
 const ENTRIES: &[Entry] = &[
     Entry {
+        word: "backup-corrupt",
+        meaning: "When the last backup was taken, other backups in its repository had a corrupt or missing object. They cannot be fully restored.",
+        remedy: "Check the storage, then: sheaf backup repair REPOSITORY. Prune the backups that stay corrupt. The next backup clears the finding.",
+    },
+    Entry {
         word: "backup-overdue",
         meaning: "The last backup is older than the setting backup_max_age, or there is none. A disaster would lose all writes since it.",
         remedy: "Read the log of the timer: journalctl -u sheaf-backup. To make one by hand: sheaf backup create REPOSITORY",

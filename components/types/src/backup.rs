@@ -85,6 +85,8 @@ pub struct StoredPair {
 pub struct LastBackup {
     pub id: String,
     pub taken_at: WallTime,
+    /// The backups in its repository that were known to be corrupt at that time.
+    pub corrupt_count: u64,
 }
 
 /// A restore that has begun and not ended. Its range is incomplete.

@@ -73,6 +73,8 @@ pub enum Feature {
     EntryRefusals,
     /// The call with which an operator removes a service's safe point.
     ServiceRelease,
+    /// The number of corrupt backups in placement's record of the last backup.
+    CorruptBackups,
     /// The keys in the reports of waits for locks, and the chain of waits in the answer about a deadlock.
     WaitChains,
     /// The empty raw key. Older binaries refuse a backup that has it.
@@ -129,6 +131,7 @@ impl Feature {
             | Feature::Probes => ClusterVersion(3),
             Feature::EntryRefusals
             | Feature::ServiceRelease
+            | Feature::CorruptBackups
             | Feature::BackupKeyspaces
             | Feature::RestoreSafePoints
             | Feature::WaitChains

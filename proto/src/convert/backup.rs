@@ -11,7 +11,7 @@ messages! {
     PinRead => admin::PinRead { pin_id, region_id, range, ts }
     Page => admin::Page { pairs, next_key }
     StoredPair => admin::StoredPair { key, value, expires as expires_at_millis }
-    LastBackup => placement::LastBackup { id, taken_at as taken_at_millis }
+    LastBackup => placement::LastBackup { id, taken_at as taken_at_millis, corrupt_count }
     OpenRestore => placement::OpenRestore { backup_id, origin, range, owner }
     Restores => placement::Restores { open, revision }
 }

@@ -275,7 +275,7 @@ mod tests {
     }
 
     #[test]
-    fn stores_and_settings_round_trip() {
+    fn stores_round_trip() {
         for state in [StoreState::Up, StoreState::Draining, StoreState::Removed] {
             let record = StoreRecord {
                 id: StoreId(7),
@@ -303,6 +303,10 @@ mod tests {
             };
             assert_eq!(StoreRecord::try_from(wire::StoreRow::from(record.clone())), Ok(record));
         }
+    }
+
+    #[test]
+    fn settings_round_trip() {
         for key_mode in [KeyMode::Raw, KeyMode::Txn, KeyMode::Keyspaces] {
             let settings = ClusterSettings {
                 leader_zones: vec!["a".to_owned()],
@@ -318,7 +322,11 @@ mod tests {
                 changed: [("balancing".to_owned(), ("ada".to_owned(), WallTime(9)))].into(),
                 merge_after: Duration::from_secs(60),
                 backup_max_age: Duration::from_secs(80),
-                last_backup: Some(types::LastBackup { id: "a".to_owned(), taken_at: WallTime(5) }),
+                last_backup: Some(types::LastBackup {
+                    id: "a".to_owned(),
+                    taken_at: WallTime(5),
+                    corrupt_count: 2,
+                }),
                 restore_revision: 3,
                 keyspaces: vec![Keyspace { id: 7, name: "shop".to_owned() }],
                 restore: Some(Box::new(open_restore())),

@@ -30,11 +30,42 @@ async fn a_forgotten_backup_is_noticed_and_the_generated_unit_makes_one() -> Res
     ensure!(run(create, 0).await?.error.contains("A full one follows"));
     ensure!(run(prune, 0).await?.error.contains("This keeps 2 "));
     shows(false).await?;
+    // The full backup has repaired the first one.
+    alone(&format!("backup verify {}", repository_of(&cluster)), 0).await?;
     let id = cluster.json("status", 0).await?["last_backup"]["id"].clone();
     alone(&format!("backup verify {} --id {}", repository_of(&cluster), id.as_str().context("an id")?), 0)
         .await?;
     cluster.sheaf("setting set backup_max_age 1s --yes", 0).await?;
     shows(true).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn check_names_corrupt_older_backups_until_they_are_repaired() -> Result<()> {
+    let cluster = start(1).await?;
+    let (client, repository) = (cluster.client().await?, repository_of(&cluster));
+    let (create, repair) =
+        (format!("backup create {repository}"), format!("backup repair {repository} --yes"));
+    let check = async |code, text: &str| {
+        eventually(text, TIMEOUT, async || {
+            ensure!(cluster.sheaf("check --only backup", code).await?.output.contains(text));
+            Ok(())
+        })
+        .await
+    };
+    for value in ["old", "new"] {
+        client.put("key", value).await?;
+        cluster.sheaf(&create, 0).await?;
+    }
+    let chunk = chunks(&repository).swap_remove(0);
+    fs::write(&chunk, vec![0; fs::read(&chunk)?.len()])?;
+    alone(&repair, 11).await?;
+    ensure!(alone(&format!("backup list {repository}"), 0).await?.output.contains("damaged"));
+    client.put("key", "old").await?;
+    ensure!(cluster.sheaf(&create, 0).await?.error.contains("1 corrupt backup"));
+    check(11, "sheaf backup repair").await?;
+    ensure!(alone(&repair, 0).await?.output.contains("Repaired 1 of 1"));
+    cluster.sheaf(&create, 0).await?;
+    check(0, "Nothing").await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

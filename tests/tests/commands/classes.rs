@@ -49,7 +49,7 @@ const TABLE: &[(Class, &str, &[&str])] = &[
     (Class::Changes, "keyspace", &["create"]),
     (Class::Changes, "lock", &["end"]),
     (Class::Changes, "safe-point", &["release"]),
-    (Class::Changes, "backup", &["prune", "restore", "abandon"]),
+    (Class::Changes, "backup", &["repair", "prune", "restore", "abandon"]),
     (Class::Changes, "role", &["grant", "revoke"]),
     (Class::Changes, "recover", &["apply"]),
     (Class::Changes, "trash", &["restore"]),

@@ -1,6 +1,9 @@
 //! `sheaf backup create`.
 
-use backup::{CreateOptions, Created, Damage, Error, Guarantee, Origin, Progress, Repository, Retention};
+use backup::{
+    CreateOptions, Created, Damage, Error, Guarantee, Origin, Progress, Repository, Retention, State,
+    Verified,
+};
 use client::KeyRange;
 use proto::placement::{ChangeSettings, LastBackup};
 use types::{Feature, WallTime};
@@ -34,7 +37,7 @@ pub struct Args {
     /// Do not reuse chunks of earlier backups. Use this after `backup verify` has found corruption.
     #[arg(long)]
     full: bool,
-    /// Verify the backup before recording it in the cluster. If it reuses a corrupt chunk, take a full backup instead.
+    /// Verify the backup before recording it in the cluster. If it reuses a corrupt chunk, take a full backup instead, and repair older backups from it.
     #[arg(long)]
     verify: bool,
     /// Show what would happen, and do nothing.
@@ -56,7 +59,7 @@ pub(super) async fn run(args: Args) -> Result<Code> {
         )
         .hint("run `sheaf upgrade finalize`"));
     }
-    let mut options = CreateOptions {
+    let options = CreateOptions {
         origin: origin(&cluster),
         now: WallTime(Moment::now().0),
         guarantee: if args.per_region { Guarantee::PerRegion } else { Guarantee::OneInstant },
@@ -76,27 +79,7 @@ pub(super) async fn run(args: Args) -> Result<Code> {
         ));
         return Ok(Code::Done);
     }
-    let progress = Progress::default();
-    let (mut created, mut damage) = make(&repository, &cluster, &options, args.verify).await?;
-    if let Some(cause) = damage.as_ref().filter(|_| !options.is_full) {
-        let retention = Retention { removed: Some(created.manifest.id), ..Retention::default() };
-        print_error(&format!(
-            "Backup {} is CORRUPT: {cause}. A full one follows, and replaces it.",
-            created.manifest.id
-        ));
-        options.is_full = true;
-        (created, damage) = make(&repository, &cluster, &options, true).await?;
-        // It would look complete, and push a sound one out of the retention.
-        let removal = async { repository.prune(&repository.plan_pruning(retention, &progress).await?).await };
-        if let Err(error) = watch(&progress, removal).await? {
-            print_error(
-                &Failure::from(error)
-                    .hint("the corrupt backup stays: remove it with `sheaf backup prune --id`")
-                    .to_string(),
-            );
-        }
-    }
-    damage.map_or(Ok(()), Err)?;
+    let created = Box::pin(make_intact(&repository, &cluster, options, args.verify)).await?;
     print_line(&summary(&created));
     let disputed = created.manifest.disputed_regions(&KeyRange::ALL);
     if !disputed.is_empty() {
@@ -105,31 +88,95 @@ pub(super) async fn run(args: Args) -> Result<Code> {
     }
     let unread = format!("To verify it: {} --id {}", args.place.command("verify"), created.manifest.id);
     print_line(if args.verify { "It was verified, and is intact." } else { &unread });
-    Ok(record(&cluster, &created).await)
+    let corrupt_count = count_corrupt(&repository, &cluster, &args.place).await?;
+    Ok(record(&cluster, &created, corrupt_count).await)
 }
 
-/// Makes a backup. If it `verifies`, it also returns the first damage.
+/// Makes a backup, and a full one in its place if it has inherited a corrupt chunk.
+async fn make_intact(
+    repository: &Repository<Storage>,
+    cluster: &Cluster,
+    mut options: CreateOptions,
+    verifies: bool,
+) -> Result<Created> {
+    let (mut created, mut verified) = make(repository, cluster, &options, verifies).await?;
+    if let Some(cause) = first_damage(&verified).filter(|_| !options.is_full) {
+        let (id, inherited, progress) = (created.manifest.id, verified, Progress::default());
+        print_error(&format!("Backup {id} is CORRUPT: {cause}. A full one follows, and replaces it."));
+        options.is_full = true;
+        (created, verified) = make(repository, cluster, &options, true).await?;
+        repair(repository, &inherited).await?;
+        // It would push an older backup out of the retention.
+        let retention = Retention { removed: Some(id), ..Retention::default() };
+        let removal = async { repository.prune(&repository.plan_pruning(retention, &progress).await?).await };
+        if let Err(error) = watch(&progress, removal).await? {
+            warn(error, "the replaced backup stays: remove it with `sheaf backup prune --id`");
+        }
+    }
+    let Some(cause) = first_damage(&verified) else { return Ok(created) };
+    repair(repository, &verified).await?;
+    Err(cause.into())
+}
+
+/// Makes a backup, and reads it back if it `verifies`.
 async fn make(
     repository: &Repository<Storage>,
     cluster: &Cluster,
     options: &CreateOptions,
     verifies: bool,
-) -> Result<(Created, Option<Error>)> {
+) -> Result<(Created, Verified)> {
     let progress = Progress::default();
     let work = async {
         let created = repository.create(cluster, options, &progress).await?;
         if !verifies {
-            return Ok((created, None));
+            return Ok((created, Verified::default()));
         }
         let verified = repository.verify(&[created.manifest.id], &KeyRange::ALL, &progress).await?;
-        let damage = verified
-            .damage
-            .into_iter()
-            .next()
-            .map(|Damage { object, cause, .. }| Error::Damaged { object, cause });
-        verified.pruned.first().map_or(Ok((created, damage)), |id| Err(Error::Overtaken(*id)))
+        verified.pruned.first().copied().map_or(Ok((created, verified)), |id| Err(Error::Overtaken(id)))
     };
     watch(&progress, Box::pin(work)).await?.map_err(|error| cluster.failure(error))
+}
+
+fn first_damage(verified: &Verified) -> Option<Error> {
+    let Damage { object, cause, .. } = verified.damage.first()?;
+    Some(Error::Damaged { object: object.clone(), cause: cause.clone() })
+}
+
+/// Replaces or marks the corrupt chunks, which older backups may need too.
+async fn repair(repository: &Repository<Storage>, verified: &Verified) -> Result<()> {
+    match watch(&Progress::default(), repository.repair(verified)).await? {
+        Ok(repaired) => print_error(&format!(
+            "Repaired {} of {}.",
+            repaired.chunk_count,
+            units::counted(verified.damage.len() as u64, "corrupt object")
+        )),
+        Err(error) => warn(error, "older backups may be corrupt: run `sheaf backup repair`"),
+    }
+    Ok(())
+}
+
+/// Returns the number of backups that are known to be corrupt, and warns of them.
+async fn count_corrupt(repository: &Repository<Storage>, cluster: &Cluster, place: &Place) -> Result<u64> {
+    let count = match watch(&Progress::default(), repository.catalog(None)).await? {
+        Ok(entries) => entries.iter().filter(|entry| entry.state == State::Damaged).count() as u64,
+        Err(error) => {
+            warn(error, "the backup is complete, but the older ones were not checked");
+            return Ok(cluster.settings.last_backup.as_ref().map_or(0, |last| last.corrupt_count));
+        }
+    };
+    if count > 0 {
+        print_error(&format!(
+            "WARNING: the repository has {}: {}",
+            units::counted(count, "corrupt backup"),
+            place.command("repair")
+        ));
+    }
+    Ok(count)
+}
+
+/// Prints an error that does not affect the new backup. Another exit code would make the daily unit repeat the backup.
+fn warn(error: Error, hint: &str) {
+    print_error(&Failure::from(error).hint(hint).to_string());
 }
 
 fn origin(cluster: &Cluster) -> Origin {
@@ -168,7 +215,7 @@ fn summary(Created { manifest, is_resumed, uploaded_bytes }: &Created) -> String
 }
 
 /// Tells placement of the backup, which is complete whatever happens here.
-async fn record(cluster: &Cluster, Created { manifest, .. }: &Created) -> Code {
+async fn record(cluster: &Cluster, Created { manifest, .. }: &Created, corrupt_count: u64) -> Code {
     if !cluster.settings.cluster_version.has(Feature::BackupRecords) {
         print_error("`sheaf status` shows backups only after `sheaf upgrade finalize`.");
         return Code::Done;
@@ -176,8 +223,13 @@ async fn record(cluster: &Cluster, Created { manifest, .. }: &Created) -> Code {
     if cluster.settings.backup_max_age.is_zero() {
         print_line("To be alerted when backups stop: sheaf setting set backup_max_age 26h");
     }
-    let last_backup =
-        Some(LastBackup { id: manifest.id.to_string(), taken_at_millis: manifest.taken_at_millis });
+    let corrupt_count =
+        if cluster.settings.cluster_version.has(Feature::CorruptBackups) { corrupt_count } else { 0 };
+    let last_backup = Some(LastBackup {
+        id: manifest.id.to_string(),
+        taken_at_millis: manifest.taken_at_millis,
+        corrupt_count,
+    });
     let change = ChangeSettings { last_backup, ..ChangeSettings::default() };
     cluster.change("record the backup in the cluster", change).await.map_or_else(
         |failure| {

@@ -156,6 +156,7 @@ fn verdict(
                 format!("To make a backup that needs none of them: {} --full", place.command("create"))
             }),
         )
+        .foot(damage.first().map(|_| format!("To repair the others from it: {}", place.command("repair"))))
         .code_if(!unfinished.is_empty() || !disputed.is_empty(), Code::Attention)
         .code_if(!damage.is_empty(), Code::Failed)
 }

@@ -6,6 +6,7 @@ mod inspect;
 mod keyspaces;
 mod prune;
 pub(crate) mod records;
+mod repair;
 mod restore;
 mod storage;
 pub(crate) mod stores;
@@ -42,6 +43,9 @@ pub enum Verb {
     /// Read every object of all backups, or of one, and list those that are missing, truncated or corrupt.
     #[command(after_help = "Example: sheaf backup verify backups")]
     Verify(inspect::Args),
+    /// Verify all backups, and replace each corrupt chunk from a duplicate in another backup. Other corrupt chunks are marked.
+    #[command(after_help = "Example: sheaf backup repair backups --yes")]
+    Repair(repair::Args),
     /// Remove old backups, and the chunks that only they need. The newest intact backup is verified and always kept.
     #[command(after_help = "Example: sheaf backup prune backups --keep-last 7 --keep-within 30d --yes")]
     Prune(prune::Args),
@@ -63,6 +67,7 @@ pub(crate) async fn run(verb: Verb) -> Result<Code> {
         Verb::List(args) => inspect::list(args).await,
         Verb::Show(args) => inspect::show(args).await,
         Verb::Verify(args) => inspect::verify(args).await,
+        Verb::Repair(args) => repair::run(args).await,
         Verb::Prune(args) => prune::run(args).await,
         Verb::Restore(args) => Box::pin(restore::run(args)).await,
         Verb::Abandon(changing) => Box::pin(restore::abandon(changing)).await,

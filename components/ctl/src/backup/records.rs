@@ -40,6 +40,16 @@ impl Records {
         self.0.is_backup_overdue(WallTime(Moment::now().0)).then_some((text, since))
     }
 
+    /// Returns the problem, if the last backup has found corrupt ones beside it.
+    pub(crate) fn corrupt(&self) -> Option<String> {
+        let last = self.0.last_backup.as_ref().filter(|last| last.corrupt_count > 0)?;
+        Some(format!(
+            "backup {} found {} in its repository",
+            input::escaped(&last.id),
+            units::counted(last.corrupt_count, "corrupt backup")
+        ))
+    }
+
     pub(crate) fn open_restore(&self) -> Option<String> {
         self.0.restore.as_deref().map(|open| restore_text(open, self.0.key_mode))
     }

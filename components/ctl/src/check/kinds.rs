@@ -37,6 +37,7 @@ pub(super) const CONFIG: Kind = ("config", Topic::Config, Wrong);
 pub(super) const INSECURE: Kind = ("insecure", Topic::Security, Wrong);
 pub(super) const EXPIRES: Kind = ("expires", Topic::Security, Soon);
 pub(super) const BACKUP_OVERDUE: Kind = ("backup-overdue", Topic::Backup, Wrong);
+pub(super) const BACKUP_CORRUPT: Kind = ("backup-corrupt", Topic::Backup, Wrong);
 pub(super) const RESTORE_OPEN: Kind = ("restore-open", Topic::Backup, Wrong);
 pub(super) const SAFE_POINT: Kind = ("safe-point", Topic::Transactions, Soon);
 pub(super) const CONTENTION: Kind = ("contention", Topic::Transactions, Slow);

@@ -235,7 +235,12 @@ fn of_backups(records: &Records) -> impl Iterator<Item = Finding> {
     let open = records
         .open_restore()
         .map(|what| Finding::new(kinds::RESTORE_OPEN, what, "wait for it to finish, or repeat its command"));
-    overdue.into_iter().chain(open)
+    let corrupt = records.corrupt().map(|what| {
+        let mut finding = Finding::new(kinds::BACKUP_CORRUPT, what, "sheaf backup repair REPOSITORY");
+        finding.next.push("sheaf backup create REPOSITORY".to_owned());
+        finding
+    });
+    overdue.into_iter().chain(open).chain(corrupt)
 }
 
 fn of_store(status: &ClusterStatusResponse, store: &StoreLine) -> Vec<Finding> {

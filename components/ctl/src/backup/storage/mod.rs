@@ -77,6 +77,18 @@ impl Place {
         })
     }
 
+    /// Warns before a command writes private files into the directory of another user.
+    pub(super) fn warn_of_other_owner(&self) {
+        if let Ok(owner) = Path::new(&self.location).join("backups").metadata().map(|it| it.uid())
+            && owner != geteuid().as_raw()
+        {
+            print_error(&format!(
+                "WARNING: user {owner} owns this repository, and cannot use it with your files in it. Afterwards run: chown -R {owner} {}",
+                shell_word(&self.location)
+            ));
+        }
+    }
+
     pub(super) fn has_key(&self) -> bool {
         self.key_file.is_some()
     }
@@ -105,14 +117,8 @@ impl Place {
         let path = Path::new(&self.location);
         let unusable =
             || Failure::new(Code::Failed, format!("could not use the directory {}", self.location));
-        if if_missing == IfMissing::Create
-            && let Ok(owner) = path.join("backups").metadata().map(|it| it.uid())
-            && owner != geteuid().as_raw()
-        {
-            print_error(&format!(
-                "WARNING: user {owner} owns this repository, and cannot use it with your files in it. Afterwards run: chown -R {owner} {}",
-                shell_word(&self.location)
-            ));
+        if if_missing == IfMissing::Create {
+            self.warn_of_other_owner();
         }
         match if_missing {
             _ if path.is_dir() => {}

@@ -345,7 +345,7 @@ pub struct ChangeSettings {
     /// The age of the last backup at which operators are alerted; zero: never.
     pub backup_max_age: Option<Duration>,
     /// A backup that has just become complete.
-    pub last_backup: Option<LastBackup>,
+    pub last_backup: Option<Box<LastBackup>>,
     /// Placement refuses it while another restore is open.
     pub begun_restore: Option<Box<OpenRestore>>,
     /// Placement ignores it unless this restore is open.

@@ -71,7 +71,7 @@ pub(super) fn settings() -> ClusterSettings {
         changed: [("balancing".to_owned(), ("ada".to_owned(), WallTime(9)))].into(),
         merge_after: Duration::from_secs(60),
         backup_max_age: Duration::from_secs(80),
-        last_backup: Some(types::LastBackup { id: "a".to_owned(), taken_at: WallTime(5) }),
+        last_backup: Some(types::LastBackup { id: "a".to_owned(), taken_at: WallTime(5), corrupt_count: 2 }),
         restore_revision: 3,
         keyspaces: vec![types::Keyspace { id: 7, name: "shop".to_owned() }],
         restore: Some(Box::new(types::OpenRestore {
@@ -274,7 +274,7 @@ fn requests_come_back() {
             merge_after: Some(Duration::ZERO),
             backup_max_age: Some(Duration::ZERO),
             version_life: Some(Duration::from_secs(50)),
-            last_backup: settings().last_backup,
+            last_backup: settings().last_backup.map(Box::new),
             begun_restore: settings().restore,
             ended_restore: Some(Box::default()),
             seen_restore_revision: Some(0),

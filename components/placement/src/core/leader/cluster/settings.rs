@@ -78,7 +78,7 @@ pub(crate) fn changed(
     }
     let mut new = old.clone();
     new.grants.extend(request.grant.clone());
-    set(&mut new.last_backup, request.last_backup.clone().map(Some));
+    set(&mut new.last_backup, request.last_backup.as_deref().cloned().map(Some));
     record_restore(&mut new, &request)?;
     request.new_keyspace.map_or(Ok(()), |keyspace| new.add_keyspace(keyspace)).map_err(Error::Invalid)?;
     let changes = [
