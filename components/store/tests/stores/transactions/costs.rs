@@ -111,6 +111,22 @@ fn the_deletions_that_a_scan_has_passed_are_archived_once_and_from_version_3_on(
 }
 
 #[test]
+fn the_deletions_that_a_follower_has_passed_are_archived_too() {
+    let mut cluster = three_stores();
+    for (start_ts, kind) in [(20, MutationKind::Put), (30, MutationKind::Delete)] {
+        let request = Prewrite { is_one_phase: true, ..of_all(start_ts, &numbered(100), kind) };
+        outcome(&mut cluster, TxnCommand::Prewrite(request));
+    }
+    // With the little memory of these stores, the keys take two slices.
+    for entry_count in [2, 0] {
+        let before = cluster.last_index(FIRST);
+        cluster.read_replica(SECOND, scan(40)).unwrap();
+        cluster.pass(Duration::from_secs(10));
+        assert_eq!(cluster.last_index(FIRST).since(before), entry_count);
+    }
+}
+
+#[test]
 fn a_full_disk_takes_deletions_and_leaves_room_to_finish_them() {
     let mut cluster = three_stores();
     let delete = |name: &str| TxnCommand::Prewrite(of_all(20, &[name.to_owned()], MutationKind::Delete));
