@@ -44,6 +44,12 @@ impl Pin {
         self.until.is_some_and(|until| until <= now)
     }
 
+    /// Returns the fields in which two pins agree if they have the same effect.
+    #[must_use]
+    pub fn terms(&self) -> (PinKind, Option<StoreId>, Option<WallTime>) {
+        (self.kind, self.store_id, self.until)
+    }
+
     /// Returns whether balancing must leave the region's replica on this store, if it has one there.
     #[must_use]
     pub fn holds_replica_on(&self, id: StoreId) -> bool {
@@ -74,8 +80,10 @@ impl Pin {
         left: impl IntoIterator<Item = &'a Pin>,
         right: impl IntoIterator<Item = &'a Pin>,
     ) -> bool {
-        let terms = |pin: &Pin| (pin.kind, pin.store_id, pin.until);
-        left.into_iter().filter(|pin| pin.kind != PinKind::Split).map(terms).eq(right.into_iter().map(terms))
+        left.into_iter()
+            .filter(|pin| pin.kind != PinKind::Split)
+            .map(Pin::terms)
+            .eq(right.into_iter().map(Pin::terms))
     }
 }
 

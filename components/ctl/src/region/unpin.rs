@@ -66,7 +66,7 @@ pub(super) async fn run(args: &Args) -> Result<Code> {
     let (pinned, kinds) = (pinned_regions(&context).await?, Kind::chosen(args.only));
     let runs = args.region_id.map(|id| runs_from(&pinned, id, &kinds)).unwrap_or_default();
     let is_chosen = |region: &Region, pin: &Pin| {
-        let is_part = |run: &Run| run.pin == *pin && run.range.contains_key(&region.range.start_key);
+        let is_part = |run: &Run| run.has(pin) && run.range.contains_key(&region.range.start_key);
         let is_held_on = |id| region.find_peer_on(id).is_some() && pin.holds_replica_on(id);
         kinds.contains(&pin.kind)
             && (args.all
@@ -108,7 +108,7 @@ fn runs_from(pinned: &[RegionRoute], region_id: u64, kinds: &[PinKind]) -> Vec<R
     let run = |pin: &Pin| {
         let mut run = Run { pin: pin.clone(), range: first.region.range.clone(), part_ids: Vec::new() };
         for RegionRoute { region, pins, .. } in rest.clone() {
-            if region.range.start_key != run.range.end_key || !pins.contains(pin) {
+            if region.range.start_key != run.range.end_key || !pins.iter().any(|pin| run.has(pin)) {
                 break;
             }
             run.range.end_key = region.range.end_key.clone();
@@ -170,6 +170,10 @@ async fn release(context: &Context, is_chosen: &dyn Fn(&Region, &Pin) -> bool) -
 }
 
 impl Run {
+    fn has(&self, pin: &Pin) -> bool {
+        pin.terms() == self.pin.terms() && pin.author == self.pin.author
+    }
+
     /// Returns the sentence about the parts, for an operator who unpins only the first region.
     fn remark(&self) -> Option<String> {
         let (first, kind) = (self.part_ids.first()?, self.pin.kind);

@@ -12,9 +12,8 @@ use crate::core::{
 impl Pins {
     /// Names the permanent pins that a row adds. A temporary pin comes with every order, whose own event stands for it.
     pub(crate) fn tell_new(&self, id: RegionId, pins: &[Pin]) {
-        let terms = |pin: &Pin| (pin.kind, pin.store_id, pin.until);
         let is_new =
-            |pin: &&Pin| pin.until.is_none() && self.of(id).iter().all(|old| terms(old) != terms(pin));
+            |pin: &&Pin| pin.until.is_none() && self.of(id).iter().all(|old| old.terms() != pin.terms());
         for Pin { kind, .. } in pins.iter().filter(is_new) {
             let region = id.0;
             tracing::info!(name: telemetry::EVENT, region, "region {region} gets a permanent pin of its {kind}");
