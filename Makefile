@@ -80,6 +80,7 @@ lint-clients: needs-examples  ## the programs in Go and Rust that drive stock cl
 	! gofmt -l tests/clients/go | grep .
 	go -C tests/clients/go vet ./...
 	go -C tests/clients/go vet -modfile newest.mod -tags recent ./...
+	go -C tests/clients/go/router vet .
 	cargo fmt $(SURREAL) --check
 	cargo clippy --quiet --locked $(SURREAL) --target-dir $(TARGET)/clients/surreal -- -D warnings
 

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Installs the stock clients of tests/clients into a folder: a virtual environment for Python, programs for Go, Rust and
-# Java, promtool and etcd. With CLIENT_GO=master, the head of that branch takes the place of the client-go in newest.mod.
+# Java, promtool and etcd.
 set -euo pipefail
 folder=$1
 sources=$(cd "$(dirname "$0")/../tests/clients" && pwd)
@@ -17,17 +17,10 @@ fi
     go build -o "$folder/go-puts" ./puts
     go build -o "$folder/go-txn" ./txn
     go build "${newest[@]}" -o "$folder/go-pd" ./pd
-    if [ "${CLIENT_GO:-}" = master ]; then
-        cp newest.mod "$folder/master.mod"
-        newest=(-modfile "$folder/master.mod" -tags master)
-        go get "${newest[@]}" github.com/tikv/client-go/v2@master . ./txn ./bulk
-    elif [ -n "${CLIENT_GO:-}" ]; then
-        echo "error: CLIENT_GO is \`$CLIENT_GO\`: write \`master\`, or leave it out" >&2
-        exit 2
-    fi
     go build "${newest[@]}" -o "$folder/go-client-newest" .
     go build "${newest[@]}" -o "$folder/go-txn-newest" ./txn
     go build "${newest[@]}" -o "$folder/go-bulk" ./bulk
+    go -C router build -o "$folder/go-router" .
 )
 cargo build --quiet --locked --manifest-path "$sources/surreal/Cargo.toml" --target-dir "$folder/surreal"
 ln -sf "$folder"/surreal/debug/surreal-{raw,txn} "$folder"

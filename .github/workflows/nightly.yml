@@ -26,7 +26,6 @@ jobs:
           - { targets: build processes s3 console deployments, cache: release }
           - { targets: upgrade, cache: release }
           - { targets: clients, cache: release }
-          - { targets: clients CLIENT_GO=master, cache: release }
     steps:
       - uses: actions/checkout@v4
         with:

@@ -9,8 +9,13 @@ import (
 	"github.com/tikv/client-go/v2/txnkv"
 )
 
-// followerReads reads each commit at once from any replica. All three must serve.
-func followerReads(ctx context.Context, client *txnkv.Client, isStale bool) {
+func followerReads(ctx context.Context, client *txnkv.Client) {
+	readAtReplicas(ctx, client, false)
+	readAtReplicas(ctx, client, true)
+}
+
+// readAtReplicas reads each commit at once from any replica. All three must serve.
+func readAtReplicas(ctx context.Context, client *txnkv.Client, isStale bool) {
 	key := []byte("go/followed")
 	gets := countAnswers(client, "Get", func() {
 		for turn := 0; turn < 150; turn++ {

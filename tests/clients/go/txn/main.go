@@ -29,6 +29,9 @@ import (
 // The last three tellers lock their accounts.
 const tellers = 6
 
+// Files with the tag `recent` add the checks that release 2.0.7 cannot compile.
+var checks = []func(context.Context, *txnkv.Client){calls, deadlock, followerReads}
+
 func main() {
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Minute)
 	defer cancel()
@@ -38,12 +41,8 @@ func main() {
 	}
 	client, err := txnkv.NewClient(os.Args[1:], options...)
 	check(err)
-	calls(ctx, client)
-	deadlock(ctx, client)
-	followerReads(ctx, client, false)
-	followerReads(ctx, client, true)
-	if pipelining != nil {
-		pipelined(ctx, client)
+	for _, run := range checks {
+		run(ctx, client)
 	}
 	bank(ctx, client)
 	now, err := client.GetTimestamp(ctx)

@@ -1,3 +1,5 @@
+//go:build recent
+
 package main
 
 import (
@@ -8,13 +10,14 @@ import (
 	"github.com/tikv/client-go/v2/txnkv"
 )
 
-// The option that begins a pipelined transaction. Release 2.0.7 has none, and later branches differ in its name.
-var pipelining tikv.TxnOption
+func init() {
+	checks = append(checks, pipelined)
+}
 
 // pipelined expects the store's refusal by name, and no retry of it.
 func pipelined(ctx context.Context, client *txnkv.Client) {
 	flushes := countAnswers(client, "Flush", func() {
-		txn, err := client.Begin(pipelining)
+		txn, err := client.Begin(tikv.WithPipelinedMemDB())
 		check(err)
 		check(txn.Set([]byte("go/flushed"), []byte("1")))
 		err = txn.Commit(ctx)
