@@ -112,7 +112,7 @@ impl KeyspaceArgs {
         {
             return Ok(range);
         }
-        check_full_form(&range)?;
+        check_full_form(settings, &range)?;
         let stored = |key: Bytes| if is_stored(&key) { key } else { encode_key(&key) };
         Ok(KeyRange::new(stored(range.start_key), stored(range.end_key)))
     }
@@ -142,10 +142,19 @@ pub(crate) fn settings_of(status: &ClusterStatusResponse) -> ClusterSettings {
     status.settings.clone().and_then(|row| row.try_into().ok()).unwrap_or_default()
 }
 
-/// Refuses a range in which no key of any keyspace can lie.
-pub(crate) fn check_full_form(range: &KeyRange) -> Result<()> {
-    let kinds = [Keyspace::RAW_PREFIX, KeyMode::TXN_PREFIX];
-    if range.is_empty() || kinds.iter().any(|kind| KeyRange::with_prefix(&[*kind]).overlaps(range)) {
+/// Refuses a range of an application's keys where full keys are needed. Of `report/`, the bytes `epo` are taken for the number of
+/// a keyspace only if that has a name.
+pub(crate) fn check_full_form(settings: &ClusterSettings, range: &KeyRange) -> Result<()> {
+    let overlaps = |prefix: &[u8]| KeyRange::with_prefix(prefix).overlaps(range);
+    let has_kind = overlaps(&[Keyspace::RAW_PREFIX]) || overlaps(&[KeyMode::TXN_PREFIX]);
+    let has_number = range.start_key.iter().skip(1).take(3).any(|byte| !(b' '..=b'~').contains(byte));
+    let mut named =
+        settings.all_keyspaces().flat_map(|it| [KeyspacePart::raw(it.id), KeyspacePart::txn(it.id)]);
+    if settings.key_mode != KeyMode::Keyspaces
+        || range.is_empty()
+        || (has_kind && has_number)
+        || named.any(|part| overlaps(&part.full_key(&[])))
+    {
         return Ok(());
     }
     Err(Failure::new(Code::Refused, "nothing was done: the cluster has keyspaces, and the key lies in none")
@@ -184,7 +193,10 @@ mod tests {
                 assert_eq!(found, Ok(stored.clone()), "{length}");
             }
         }
-        assert_eq!(place(None, b"user/1"), Err(Code::Refused));
+        for plain in ["user/1", "report/1", "xy"] {
+            assert_eq!(place(None, plain.as_bytes()), Err(Code::Refused), "{plain}");
+        }
+        assert!(place(None, b"r").is_ok() && place(None, b"x\0\0\x07unnamed").is_ok());
         assert_eq!(place(Some("tax"), b"user/1"), Err(Code::NotFound));
         assert_eq!(place(Some("16777216"), b"user/1"), Err(Code::NotFound));
     }

@@ -8,12 +8,12 @@ use proto::{
     placement::{ChangeSettings, Grant, rehearse::Change},
 };
 use serde_json::json;
-use types::{AccessRole, KeyspacePart, Rights};
+use types::{AccessRole, ClusterSettings, KeyRange, KeyspacePart, Rights};
 
 use crate::{
     Changing, Code, Context, Failure, Result,
     key_format::KeyFormat,
-    keyspace_args::{KeyspaceArgs, settings_of},
+    keyspace_args::{KeyspaceArgs, check_full_form, settings_of},
     output::{Answer, Reading},
     print_error, print_line,
     table::{Column::Left, Table},
@@ -68,12 +68,25 @@ pub(crate) async fn run(verb: Verb) -> Result<Code> {
     match verb {
         Verb::List { reading } => reading.show(list).await,
         Verb::Grant { name, role, prefixes, keyspace, changing } => {
-            let parts = if keyspace.is_named() {
-                keyspace.parts(&settings_of(&changing.endpoints.context()?.status().await?))?
-            } else {
-                Vec::new()
+            if prefixes.prefix.is_empty() && !keyspace.is_named() {
+                return grant(&changing, &name, prefixes.rights(AccessRole::named(&role), &[])?).await;
+            }
+            let settings = match changing.endpoints.context()?.status().await {
+                // The change itself reports the failure, and names the role that it needs.
+                Err(_) if !keyspace.is_named() => ClusterSettings::default(),
+                status => settings_of(&status?),
             };
-            grant(&changing, &name, prefixes.rights(AccessRole::named(&role), &parts)?).await
+            let rights = prefixes.rights(AccessRole::named(&role), &keyspace.parts(&settings)?)?;
+            if rights
+                .prefixes
+                .iter()
+                .any(|it| check_full_form(&settings, &KeyRange::with_prefix(it)).is_err())
+            {
+                print_error(
+                    "warning: a prefix lies in no known keyspace, so it may allow no key. Pass --keyspace NAME",
+                );
+            }
+            grant(&changing, &name, rights).await
         }
         Verb::Revoke { name, changing } => grant(&changing, &name, Rights::default()).await,
     }

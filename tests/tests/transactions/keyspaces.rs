@@ -139,6 +139,9 @@ async fn a_client_can_be_limited_to_a_keyspace() -> Result<()> {
     };
     put("a/1 v --keyspace DEFAULT", 0).await?;
     put("a/1 v --keyspace shop", 5).await?;
+    ensure!(
+        cluster.sheaf("role grant app client --prefix a/ --dry-run", 0).await?.error.contains("--keyspace")
+    );
     cluster.sheaf("role grant app client --keyspace shop --prefix a/ --yes", 0).await?;
     eventually("the new role", TIMEOUT, async || put("a/1 v --keyspace shop", 0).await).await?;
     put("b/1 v --keyspace shop", 5).await?;
@@ -176,6 +179,7 @@ async fn a_restore_brings_the_names_of_its_keyspaces() -> Result<()> {
     ensure!(
         new.sheaf(&restore("--dry-run"), 0).await?.output.contains("creates 2 keyspaces: shop (1), tax (2)")
     );
+    new.sheaf(&restore("--prefix reports/ --yes"), 5).await?;
     ensure!(new.sheaf(&restore("--prefix shop --yes"), 5).await?.error.contains("--keyspace"));
     ensure!(new.sheaf(&restore("--keyspace tax --yes"), 5).await?.error.contains("restore twice"));
     ensure!(new.sheaf("keyspace list", 0).await?.output.starts_with("1 keyspace"));

@@ -61,18 +61,21 @@ pub(super) async fn run(args: Args) -> Result<Code> {
     let mut range = args.range.filled(args.key_format)?;
     let repository = args.place.open(IfMissing::Fail).await?;
     let cluster = Cluster::connect(&args.changing.endpoints).await?;
+    let mut form = Ok(());
     if args.keyspace.is_named() {
         // The range depends on the backup's names, and an open restore determines the backup.
         let open = cluster.restores().await?.open.map(|open| open.range);
         let whole = Box::pin(prepare(&args, &repository, &cluster, open.unwrap_or_default())).await?;
         range = Box::pin(keyspaces::stored_range(&args.keyspace, &range, &cluster.settings, &whole)).await?;
     } else if cluster.settings.key_mode != KeyMode::Raw {
-        if cluster.settings.key_mode == KeyMode::Keyspaces {
-            check_full_form(&range)?;
-        }
+        form = check_full_form(&cluster.settings, &range);
         memcomparable::encode_range(&mut range);
     }
     let restore = Box::pin(prepare(&args, &repository, &cluster, range.clone())).await?;
+    // The backup may have a keyspace that the cluster does not know.
+    if form.is_err() && !restore.is_resumed() && !restore.has_keys(&range).await? {
+        form?;
+    }
     let code = warn_of_disputes("the backup", &restore.manifest.disputed_regions(&range));
     let done = Box::pin(carry_out(&args, &cluster, &restore)).await;
     if done.is_err() && args.changing.can_be_agreed() {
