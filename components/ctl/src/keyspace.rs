@@ -2,7 +2,6 @@
 
 use std::ops::RangeInclusive;
 
-use backup::Reader;
 use proto::placement::{ChangeSettings, rehearse::Change};
 use serde_json::json;
 use types::{ClusterSettings, KeyMode, KeyRange, Keyspace, memcomparable::decode_key};
@@ -124,10 +123,10 @@ async fn find_used_id(cluster: &Cluster, ids: RangeInclusive<u32>) -> Result<Opt
     for (first, last) in
         Keyspace::stored_ranges(*ids.start()).into_iter().zip(Keyspace::stored_ranges(*ids.end()))
     {
-        let reader = Reader::new(cluster, KeyRange::new(first.start_key, last.end_key));
-        let found = reader.first_key().await;
-        reader.close().await;
-        let key = found.map_err(|error| cluster.failure(error))?.and_then(|key| decode_key(&key));
+        let key = cluster
+            .first_key(KeyRange::new(first.start_key, last.end_key))
+            .await?
+            .and_then(|key| decode_key(&key));
         if let Some(&[_, high, middle, low, ..]) = key.as_deref() {
             return Ok(Some(u32::from_be_bytes([0, high, middle, low])));
         }

@@ -195,6 +195,9 @@ async fn a_restore_brings_the_names_of_its_keyspaces() -> Result<()> {
     ensure!(other.sheaf(&restore("--yes"), 5).await?.error.contains("mail has the number 2"));
     other.sheaf(&restore("--keyspace shop --yes"), 0).await?;
     other.sheaf("key get owner --keyspace shop --kind txn", 0).await?;
+    other.sheaf(&restore("--keyspace shop --replace --dry-run"), 0).await?;
+    other.sheaf("key put newer 1 --keyspace shop --kind raw --yes", 0).await?;
+    ensure!(other.sheaf(&restore("--keyspace shop --replace --yes"), 5).await?.error.contains("--kind"));
     other.sheaf("key get owner --keyspace mail --kind txn", 4).await.map(drop)
 }
 

@@ -22,19 +22,31 @@ pub(super) fn names(settings: &ClusterSettings) -> BTreeMap<String, u32> {
 pub(super) async fn stored_range(
     args: &KeyspaceArgs,
     range: &KeyRange,
-    settings: &ClusterSettings,
+    cluster: &Cluster,
     restore: &Restore<'_, Storage, Cluster>,
 ) -> Result<KeyRange> {
+    let settings = &cluster.settings;
     let keyspaces = keyspaces_of(&restore.manifest.origin).chain(settings.keyspaces.clone()).collect();
     let parts = args.parts(&ClusterSettings { keyspaces, ..settings.clone() })?;
-    let mut ranges = Vec::new();
+    let (mut ranges, mut other) = (Vec::new(), KeyRange::ALL);
     for part in &parts {
         let stored = part.stored_range(range);
         if parts.len() == 1 || restore.has_keys(&stored).await? {
             ranges.push(stored);
+        } else {
+            other = stored;
         }
     }
     let (text, hint) = match ranges.as_slice() {
+        [_] if parts.len() > 1
+            && restore.options.replaces
+            && Box::pin(cluster.first_key(other.clone())).await?.is_some() =>
+        {
+            (
+                "one kind of keys, and the cluster has the other",
+                "replace each: with --kind raw, and with --kind txn",
+            )
+        }
         [range] => return Ok(range.clone()),
         [] => ("no such keys", "to restore the empty range, pass --kind raw or --kind txn"),
         _ => ("raw keys and keys of transactions", "restore twice: with --kind raw, and with --kind txn"),

@@ -66,7 +66,7 @@ pub(super) async fn run(args: Args) -> Result<Code> {
         // The range depends on the backup's names, and an open restore determines the backup.
         let open = cluster.restores().await?.open.map(|open| open.range);
         let whole = Box::pin(prepare(&args, &repository, &cluster, open.unwrap_or_default())).await?;
-        range = Box::pin(keyspaces::stored_range(&args.keyspace, &range, &cluster.settings, &whole)).await?;
+        range = Box::pin(keyspaces::stored_range(&args.keyspace, &range, &cluster, &whole)).await?;
     } else if cluster.settings.key_mode != KeyMode::Raw {
         form = check_full_form(&cluster.settings, &range);
         memcomparable::encode_range(&mut range);

@@ -7,7 +7,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use backup::{Error, Stores, Target};
+use backup::{Error, Reader, Stores, Target};
 use client::{Bytes, KeyRange, Loader, Pair};
 use futures::future::join_all;
 use proto::{
@@ -112,6 +112,14 @@ impl Cluster {
             }
             sleep(RECORD_PAUSE).await;
         }
+    }
+
+    /// Returns the first stored key of a range, if it has one.
+    pub(crate) async fn first_key(&self, range: KeyRange) -> Result<Option<Bytes>> {
+        let reader = Reader::new(self, range);
+        let found = reader.first_key().await;
+        reader.close().await;
+        found.map_err(|error| self.failure(error))
     }
 
     /// Returns the failure of a procedure, with keys as the operator types them.
