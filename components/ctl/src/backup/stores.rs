@@ -166,6 +166,19 @@ impl Cluster {
         Some(all.intersection(range)).filter(|part| !part.is_empty())
     }
 
+    /// Splits and scatters regions. Returns whether one begins at each key.
+    async fn split_at(&self, keys: &[Bytes]) -> Result<bool> {
+        let request = SplitAndScatterRegionsRequest {
+            header: Some(RequestHeader { cluster_id: self.settings.cluster_id.0, sender_id: 0 }),
+            split_keys: keys.to_vec(),
+            group: "restore".to_owned(),
+            retry_limit: 0,
+        };
+        let question =
+            async |channel| PdClient::new(channel).split_and_scatter_regions(request.clone()).await;
+        Ok(self.any().call(CALL_TIMEOUT, "split the range", question).await?.split_finished_percentage == 100)
+    }
+
     async fn loader(&self) -> backup::Result<&Loader> {
         let connect = async || self.any().loader(self.settings.key_mode, 0).await;
         self.loader.get_or_try_init(connect).await.map_err(Error::port)
@@ -394,16 +407,8 @@ impl Target for Cluster {
 
     async fn split(&self, keys: Vec<Bytes>) -> backup::Result<()> {
         for keys in keys.chunks(SPLIT_KEYS_MAX) {
-            let request = SplitAndScatterRegionsRequest {
-                header: Some(RequestHeader { cluster_id: self.settings.cluster_id.0, sender_id: 0 }),
-                split_keys: keys.to_vec(),
-                group: "restore".to_owned(),
-                retry_limit: 0,
-            };
             // Stores split a region that this has missed by its size, and placement balances it.
-            let question =
-                async |channel| PdClient::new(channel).split_and_scatter_regions(request.clone()).await;
-            self.any().call(CALL_TIMEOUT, "split the range", question).await.map_err(Error::port)?;
+            self.split_at(keys).await.map_err(Error::port)?;
         }
         Ok(())
     }
@@ -426,7 +431,12 @@ impl Target for Cluster {
                 let all = self.txn_part(&KeyRange::ALL).unwrap_or_default();
                 let mut bounds = vec![part.start_key.clone(), part.end_key.clone()];
                 bounds.retain(|key| *key != all.start_key && *key != all.end_key);
-                Box::pin(self.split(bounds)).await?;
+                // A region with a corrupt replica may refuse to split, and needs the restore most.
+                if !bounds.is_empty() && !Box::pin(self.split_at(&bounds)).await.unwrap_or(false) {
+                    print_error(
+                        "WARNING: a region at a bound of the range did not split. Older transactions on its other keys fail too.",
+                    );
+                }
             }
             write("delete the keys", async || loader.destroy(part.clone()).await).await?;
         }
