@@ -8,11 +8,11 @@ use std::{
 
 use bytes::Bytes;
 use net::{Certificate, Flaw};
-use proto::convert;
+use proto::{convert, key_codec::PREFIX_BYTES};
 use tonic::{Request, Status};
 use transport::SenderCheck;
 use types::{
-    AccessRole, Command, KeyRange, Query, Rights, SizeEffect,
+    AccessRole, Command, KeyMode, KeyRange, Query, Rights, SizeEffect,
     txn::{Targets, TxnCommand, TxnQuery},
 };
 
@@ -45,8 +45,20 @@ impl Caller {
         } else {
             Rights::default()
         };
-        let ranges = rights.prefixes.iter().map(|prefix| KeyRange::with_prefix(prefix)).collect();
+        let key_mode = access.settings.borrow().key_mode;
+        let ranges = rights.prefixes.iter().map(|prefix| Caller::range_of(prefix, key_mode)).collect();
         Caller { access, address, proof, rights, ranges }
+    }
+
+    /// Returns the keys with a prefix. Stock clients end a keyspace with all four bytes of the next one, also after a carry, as
+    /// from 255 to 256. No key is shorter than that, so the padding adds none.
+    pub(crate) fn range_of(prefix: &[u8], key_mode: KeyMode) -> KeyRange {
+        let range = KeyRange::with_prefix(prefix);
+        let mut end_key = range.end_key.to_vec();
+        if key_mode == KeyMode::Keyspaces && (1..PREFIX_BYTES).contains(&end_key.len()) {
+            end_key.resize(PREFIX_BYTES, 0);
+        }
+        KeyRange::new(range.start_key, end_key)
     }
 
     pub(crate) fn of<T>(request: &Request<T>) -> Arc<Caller> {

@@ -12,7 +12,10 @@ use tokio::time::sleep;
 use tonic::Status;
 use types::{Answer, KeyMode, KeyRange, Query, Region, Scan};
 
-use crate::service::{deadline::responder, tikv::region_error::Refusal};
+use crate::{
+    access::Caller,
+    service::{deadline::responder, tikv::region_error::Refusal},
+};
 
 /// Limits a forward scan without an end to the keys that its caller may use, if it begins among them. The answer may then
 /// have more pairs than the scan's limit. `own` is empty for a caller that may use all keys.
@@ -20,8 +23,14 @@ pub(crate) fn within_prefixes(scan: Scan, own: &[KeyRange], key_mode: KeyMode) -
     let KeyRange { start_key, end_key } = &scan.range;
     let keyspace = start_key.get(..PREFIX_BYTES).filter(|_| key_mode == KeyMode::Keyspaces);
     let begins_within = own.iter().any(|range| range.contains_key(start_key));
-    let is_open =
-        || end_key.is_empty() || keyspace.is_some_and(|it| KeyRange::with_prefix(it).end_key == end_key);
+    let is_open = || {
+        end_key.is_empty()
+            || keyspace.is_some_and(|it| {
+                [KeyRange::with_prefix(it), Caller::range_of(it, key_mode)]
+                    .iter()
+                    .any(|all| all.end_key == end_key)
+            })
+    };
     if !begins_within || scan.is_reverse || !is_open() {
         return Query::Scan(scan);
     }
@@ -77,6 +86,22 @@ async fn read(store: &Store, region: &Region, scan: Scan) -> store::Result<Answe
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_open_scan_of_keyspace_255_stays_within_its_callers_keys() {
+        for prefix in [&b"r\0\0\xff"[..], b"r\0\0\xffshop/"] {
+            let own = [Caller::range_of(prefix, KeyMode::Keyspaces)];
+            let scan = Scan {
+                range: KeyRange::new(prefix, "r\0\x01\0"),
+                limit: 9,
+                is_key_only: false,
+                is_reverse: false,
+            };
+            let query = within_prefixes(scan, &own, KeyMode::Keyspaces);
+            assert!(matches!(query, Query::Scan(scan) if scan.range == own[0]));
+            assert!(!own[0].contains_key(b"r\0\x01\0"));
+        }
+    }
 
     #[test]
     fn the_end_of_a_keyspace_is_no_end_of_a_scan() {
