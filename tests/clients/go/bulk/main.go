@@ -19,24 +19,35 @@ import (
 const (
 	keyCount  = 60_000
 	pairBytes = 500
+	rounds    = 3
 )
 
 func main() {
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Minute)
 	defer cancel()
-	var keys, values [][]byte
-	random := rand.New(rand.NewSource(1))
+	var raw, txn float64
+	for round := 0; round <= rounds; round++ {
+		keys, values := pairs(round)
+		putting, committing := put(ctx, keys, values).Seconds(), commit(ctx, keys, values).Seconds()
+		fmt.Printf("round %d: raw batch put %.2f s, transaction %.2f s\n", round, putting, committing)
+		// In the first round the stores fault their memory in, which would flatter the transaction.
+		if round > 0 {
+			raw, txn = raw+putting, txn+committing
+		}
+	}
+	const megabytes = rounds * keyCount * pairBytes / 1e6
+	fmt.Printf("raw batch put: %.1f MB/s, transaction: %.1f MB/s, ratio: %.2f\n", megabytes/raw, megabytes/txn, raw/txn)
+}
+
+func pairs(round int) (keys, values [][]byte) {
+	random := rand.New(rand.NewSource(int64(round)))
 	for at := 0; at < keyCount; at++ {
-		key := fmt.Appendf(nil, "go/bulk-%08d", at)
+		key := fmt.Appendf(nil, "go/bulk-%d-%06d", round, at)
 		value := make([]byte, pairBytes-len(key))
 		random.Read(value)
 		keys, values = append(keys, key), append(values, value)
 	}
-	raw := put(ctx, keys, values)
-	txn := commit(ctx, keys, values)
-	const megabytes = keyCount * pairBytes / 1e6
-	fmt.Printf("raw batch put: %.1f MB/s, transaction: %.1f MB/s, ratio: %.2f\n",
-		megabytes/raw.Seconds(), megabytes/txn.Seconds(), raw.Seconds()/txn.Seconds())
+	return keys, values
 }
 
 func put(ctx context.Context, keys, values [][]byte) time.Duration {
