@@ -12,7 +12,8 @@ use crate::{
 
 impl Client {
     /// Returns a client whose keys, region boundaries and transactions lie in one keyspace. With [`KeyspacePart::txn`] each
-    /// request is a transaction. It opens its own connections, and belongs to no session.
+    /// request is a transaction. It opens its own connections, and belongs to no session. A checksum of raw keys
+    /// covers their keyspace too, so it differs between keyspaces.
     ///
     /// # Errors
     ///
@@ -34,6 +35,8 @@ impl Client {
         let mut reply = self.driver.run(self.stored_work(work), self.session.clone()).await?;
         if let Reply::Read(Answer::Pairs(pairs)) = &mut reply {
             pairs.iter_mut().for_each(|(key, _)| *key = part.user_key(key));
+        } else if let Reply::Read(Answer::Checksum { total_pairs, total_bytes, .. }) = &mut reply {
+            *total_bytes = total_bytes.saturating_sub(*total_pairs * part.full_key(&[]).len() as u64);
         }
         Ok(reply)
     }

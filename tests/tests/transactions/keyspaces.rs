@@ -79,7 +79,8 @@ async fn a_client_in_a_keyspace_has_its_own_keys_across_pages_and_regions() -> R
         ensure!(client.batch_get(["user/1399", "user/1400"]).await? == pairs[1_399..=1_400]);
         assert_eq!(client.find_region("z").await?.range, KeyRange::new("user/1400", ""));
         client.delete_range(KeyRange::new("user/0010", "")).await?;
-        assert_eq!(client.checksum(KeyRange::ALL).await?.total_pairs, 10);
+        let sum = client.checksum(KeyRange::ALL).await?;
+        assert_eq!((sum.total_pairs, sum.total_bytes), (10, 130));
     }
     Ok(())
 }
