@@ -12,7 +12,7 @@ use futures::{StreamExt, TryStreamExt, stream};
 use types::KeyRange;
 
 use crate::{
-    BackupId, Entry, Error, Listing, Objects, Progress, Repository, Result, State,
+    BackupId, Entry, Error, Listing, Objects, Progress, Repository, Result, State, Verified,
     error::unless_damaged,
     limits::{CONCURRENCY, SWEEP_ATTEMPTS_MAX},
     repository::{
@@ -50,6 +50,8 @@ pub struct Pruning {
     /// The unfinished backups to remove.
     pub dropped: Vec<BackupId>,
     forgotten: Vec<Claim>,
+    /// The verifications of the plan that have found corruption.
+    failed: Vec<Verified>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -93,8 +95,9 @@ impl<O: Objects> Repository<O> {
         if retention.removed.is_some_and(|id| entries.iter().all(|entry| entry.id != id)) {
             return Err(Error::NoBackup(retention.removed));
         }
-        let sound = self.newest_sound(&mut entries, progress).await?;
-        let (mut pruning, mut newer_count) = (Pruning { forgotten, ..Pruning::default() }, 0);
+        let mut failed = Vec::new();
+        let sound = self.newest_sound(&mut entries, &mut failed, progress).await?;
+        let (mut pruning, mut newer_count) = (Pruning { forgotten, failed, ..Pruning::default() }, 0);
         for entry in entries.into_iter().rev() {
             let disposition = retention.disposition(&entry, sound.as_ref(), newer_count)?;
             if entry.state == State::Complete && disposition == Disposition::Removed {
@@ -143,11 +146,20 @@ impl<O: Objects> Repository<O> {
         let deletions = stream::iter(unused.keys()).map(|name| self.objects.delete(name));
         deletions.buffer_unordered(CONCURRENCY).try_collect::<()>().await?;
         self.drop_orphaned_marks().await?;
+        // Last, because a full disk takes no mark.
+        for verified in &pruning.failed {
+            self.mark(verified).await?;
+        }
         Ok(Pruned { chunk_count: unused.len() as u64, freed_bytes: unused.values().sum(), ..pruned })
     }
 
     /// Reads backups from the newest on until one is sound, and marks the others. Returns `None` if none has a manifest.
-    async fn newest_sound(&self, entries: &mut [Entry], progress: &Progress) -> Result<Option<Entry>> {
+    async fn newest_sound(
+        &self,
+        entries: &mut [Entry],
+        failed: &mut Vec<Verified>,
+        progress: &Progress,
+    ) -> Result<Option<Entry>> {
         for entry in entries.iter_mut().rev().filter(|entry| entry.state == State::Complete) {
             let verified = self.verify(&[entry.id], &KeyRange::ALL, progress).await?;
             if !verified.pruned.is_empty() {
@@ -157,6 +169,7 @@ impl<O: Objects> Repository<O> {
                 return Ok(Some(entry.clone()));
             }
             entry.state = State::Damaged;
+            failed.push(verified);
         }
         let flawed: BTreeSet<_> =
             entries.iter().filter(|entry| entry.state != State::Unfinished).map(|entry| entry.id).collect();

@@ -58,8 +58,9 @@ async fn check_names_corrupt_older_backups_until_they_are_repaired() -> Result<(
     }
     let chunk = chunks(&repository).swap_remove(0);
     fs::write(&chunk, vec![0; fs::read(&chunk)?.len()])?;
-    alone(&repair, 11).await?;
+    alone(&format!("backup verify {repository}"), 1).await?;
     ensure!(alone(&format!("backup list {repository}"), 0).await?.output.contains("damaged"));
+    alone(&repair, 11).await?;
     client.put("key", "old").await?;
     ensure!(cluster.sheaf(&create, 0).await?.error.contains("1 corrupt backup"));
     check(11, "sheaf backup repair").await?;

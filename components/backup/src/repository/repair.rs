@@ -1,7 +1,7 @@
 //! The repair of corrupt chunks, and the marks of those that stay corrupt.
 //!
 //! Backups share chunks, so one flipped bit can cost many of them, and a listing shows only sizes. A full backup uploads unchanged
-//! data again under the same hash, and such a duplicate can replace the corrupt chunk. Any other corrupt chunk gets a *mark*, an
+//! data again under the same hash, and such a duplicate can replace the corrupt chunk. Until then that chunk has a *mark*, an
 //! empty object beside it, so that no command takes its backups for complete. The chunk itself stays: the read may have been at fault.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,25 +23,35 @@ pub struct Repaired {
 }
 
 impl<O: Objects> Repository<O> {
-    /// Replaces or marks each chunk that a verification has found corrupt, and unmarks the others. It is safe to repeat.
+    /// Marks the chunks that a verification has found corrupt, and unmarks those that it has found intact.
+    pub async fn mark(&self, verified: &Verified) -> Result<()> {
+        let objects = self.objects.list("chunks").await?;
+        // A missing chunk shows without a mark.
+        let is_due = |name: &&String| objects.contains_key(*name) && !objects.contains_key(&mark_of(name));
+        for name in verified.damage.iter().map(|damage| &damage.object).filter(is_due) {
+            self.objects.put(&mark_of(name), Bytes::new()).await?;
+        }
+        for name in marked(&objects).filter(|name| verified.intact.contains(*name)) {
+            self.objects.delete(&mark_of(name)).await?;
+        }
+        Ok(())
+    }
+
+    /// Marks like [`Repository::mark`], and replaces each corrupt chunk that has a duplicate. It is safe to repeat.
     pub async fn repair(&self, verified: &Verified) -> Result<Repaired> {
-        let (objects, mut repaired) = (self.objects.list("chunks").await?, Repaired::default());
-        let uploaders: BTreeSet<_> = objects.keys().filter_map(|name| Chunk::uploader(name)).collect();
-        let mut intact: BTreeSet<&str> = verified.intact.iter().map(String::as_str).collect();
+        self.mark(verified).await?;
+        let (chunks, mut repaired) = (self.unmarked_chunks().await?, Repaired::default());
+        let uploaders: BTreeSet<_> = chunks.keys().filter_map(|name| Chunk::uploader(name)).collect();
         for damage in &verified.damage {
             if let Some(chunk) = &damage.chunk {
                 let names = uploaders.iter().rev().map(|id| Chunk::name_of(*id, &chunk.sha256));
-                if self.replace(chunk, names.filter(|name| objects.contains_key(name))).await? {
+                if self.replace(chunk, names.filter(|name| chunks.contains_key(name))).await? {
+                    self.objects.delete(&mark_of(&damage.object)).await?;
                     repaired.chunk_count += 1;
-                    intact.insert(&damage.object);
                     continue;
                 }
-                self.objects.put(&mark_of(&damage.object), Bytes::new()).await?;
             }
             repaired.corrupt.extend(&damage.backups);
-        }
-        for name in marked(&objects).filter(|name| intact.contains(name)) {
-            self.objects.delete(&mark_of(name)).await?;
         }
         Ok(repaired)
     }

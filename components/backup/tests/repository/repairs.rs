@@ -63,3 +63,16 @@ fn a_chunk_without_a_duplicate_stays_marked_until_it_is_pruned() -> Result<()> {
     assert_eq!(block_on(objects.list("chunks"))?.len(), 1);
     Ok(())
 }
+
+#[test]
+fn a_pruning_marks_the_corrupt_chunks_that_its_plan_has_read() -> Result<()> {
+    let (objects, cluster) = (MemObjects::default(), MemCluster::default());
+    for round in 0..2 {
+        write(&cluster, 0..2, 8, round);
+        block_on(create(objects.clone(), &cluster))?;
+    }
+    flip(&objects, "chunks");
+    block_on(prune(objects.clone(), KEEP_ONE))?;
+    assert_eq!(states(&Repository::new(objects))?, [Complete, Damaged]);
+    Ok(())
+}

@@ -11,8 +11,9 @@ use super::{
     watch,
 };
 use crate::{
-    Code, Moment, Output, Result,
+    Code, Failure, Moment, Output, Result,
     output::Answer,
+    print_error,
     table::{
         Cell,
         Column::{Left, Right, Wide},
@@ -110,6 +111,14 @@ pub(super) async fn verify(Args { place, id, output }: Args) -> Result<Code> {
         ids.retain(|id| !verified.pruned.contains(id));
         if ids.is_empty() {
             return Err(place.no_backup(id));
+        }
+        // The verdict stands in a read-only repository too.
+        if let Err(error) = watch(&progress, repository.mark(&verified)).await? {
+            print_error(
+                &Failure::from(error)
+                    .hint("`backup list` and `backup create` do not learn of this result")
+                    .to_string(),
+            );
         }
         let entries = repository.catalog(id).await?;
         let disputed: Vec<_> =
