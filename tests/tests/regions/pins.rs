@@ -85,6 +85,19 @@ async fn unpin_names_the_parts_of_a_region_and_releases_no_others() -> Result<()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_neighbour_that_is_pinned_to_other_stores_is_no_part() -> Result<()> {
+    let mut cluster = Cluster::start(Options::default()).await?;
+    cluster.settle(3).await?;
+    order(&cluster, "region pin 2 --only replicas").await?;
+    order(&cluster, "region split --at m").await?;
+    cluster.add_store()?;
+    order(&cluster, "region move 2 --from 3 --to 4 --pin").await?;
+    let said = cluster.sheaf("region unpin 2 --with-parts --yes", 0).await?.output;
+    assert_eq!(said, "Unpinned the replicas of region 2\n");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn check_names_the_pins_that_keep_a_new_store_empty() -> Result<()> {
     let mut cluster = Cluster::start(Options::default()).await?;
     cluster.settle(3).await?;

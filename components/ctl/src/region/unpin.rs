@@ -27,7 +27,7 @@ pub struct Args {
     /// The region's id, as `sheaf region list` shows it.
     #[arg(value_name = "ID", group = "regions")]
     region_id: Option<u64>,
-    /// Also unpin the parts that have split off it: the adjacent regions to its right with the same pin.
+    /// Also unpin the parts that have split off it: the adjacent regions to its right with the same pin, on the same stores.
     #[arg(long, conflicts_with_all = ["store", "all"])]
     with_parts: bool,
     /// Release every pin that keeps a replica on this store.
@@ -49,6 +49,7 @@ type Chosen = BTreeMap<PinKind, Vec<u64>>;
 /// Adjacent regions with the same pin.
 struct Run {
     pin: Pin,
+    first: Region,
     range: KeyRange,
     /// All but the first region.
     part_ids: Vec<u64>,
@@ -66,7 +67,7 @@ pub(super) async fn run(args: &Args) -> Result<Code> {
     let (pinned, kinds) = (pinned_regions(&context).await?, Kind::chosen(args.only));
     let runs = args.region_id.map(|id| runs_from(&pinned, id, &kinds)).unwrap_or_default();
     let is_chosen = |region: &Region, pin: &Pin| {
-        let is_part = |run: &Run| run.has(pin) && run.range.contains_key(&region.range.start_key);
+        let is_part = |run: &Run| run.has(region, pin) && run.range.contains_key(&region.range.start_key);
         let is_held_on = |id| region.find_peer_on(id).is_some() && pin.holds_replica_on(id);
         kinds.contains(&pin.kind)
             && (args.all
@@ -106,9 +107,14 @@ fn runs_from(pinned: &[RegionRoute], region_id: u64, kinds: &[PinKind]) -> Vec<R
     let mut rest = pinned.iter().skip_while(|route| route.region.id.0 != region_id);
     let Some(first) = rest.next() else { return Vec::new() };
     let run = |pin: &Pin| {
-        let mut run = Run { pin: pin.clone(), range: first.region.range.clone(), part_ids: Vec::new() };
+        let mut run = Run {
+            pin: pin.clone(),
+            first: first.region.clone(),
+            range: first.region.range.clone(),
+            part_ids: Vec::new(),
+        };
         for RegionRoute { region, pins, .. } in rest.clone() {
-            if region.range.start_key != run.range.end_key || !pins.iter().any(|pin| run.has(pin)) {
+            if region.range.start_key != run.range.end_key || !pins.iter().any(|pin| run.has(region, pin)) {
                 break;
             }
             run.range.end_key = region.range.end_key.clone();
@@ -170,8 +176,10 @@ async fn release(context: &Context, is_chosen: &dyn Fn(&Region, &Pin) -> bool) -
 }
 
 impl Run {
-    fn has(&self, pin: &Pin) -> bool {
-        pin.terms() == self.pin.terms() && pin.author == self.pin.author
+    fn has(&self, region: &Region, pin: &Pin) -> bool {
+        pin.terms() == self.pin.terms()
+            && pin.author == self.pin.author
+            && (pin.kind != PinKind::Copies || region.has_stores_of(&self.first))
     }
 
     /// Returns the sentence about the parts, for an operator who unpins only the first region.
