@@ -65,6 +65,10 @@ async fn a_scan_is_whole_for_the_region_as_the_client_knows_it() {
     // The client continues at the end that it knows, so the answer contains no key beyond it.
     let to_c = kv::RawScanRequest { context: second, ..all.clone() };
     assert_eq!(keys_of(scan(&api, to_c).await), "ab");
+    let mut foreign = first.clone().expect("a context");
+    foreign.peer = foreign.peer.map(|peer| metapb::Peer { id: peer.id + (1 << 40), ..peer });
+    let refused = scan(&api, kv::RawScanRequest { context: Some(foreign), ..all.clone() }).await;
+    assert!(refused.is_err(), "the peer is of another cluster: {refused:?}");
     // The region has never had such a version, so the client must look it up again.
     for version in [0, 1_000] {
         let mut context = first.clone().expect("a context");
