@@ -1,6 +1,7 @@
 //! Transactions in real clusters.
 
 mod commands;
+mod empty_ranges;
 mod faults;
 mod followers;
 mod guards;

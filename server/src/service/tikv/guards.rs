@@ -35,8 +35,9 @@ pub(super) fn pass(
     client: ClientKind,
     mut proposal: Proposal,
 ) -> Option<Proposal> {
-    if !proposal.request.command.txn().is_some_and(|command| is_guarded(client, command)) {
-        return Some(proposal);
+    let Some(command) = proposal.request.command.txn() else { return Some(proposal) };
+    if !is_guarded(client, command) {
+        return super::empty_range::pass(store, proposal);
     }
     if let Err(error) = store.check_peer(&proposal.context) {
         proposal.responder.reply(Err(error));

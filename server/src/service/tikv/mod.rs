@@ -4,6 +4,7 @@ pub(super) mod batch;
 pub(super) mod calls;
 pub(super) mod client_kind;
 mod destroy;
+mod empty_range;
 mod feedback;
 pub(super) mod gate;
 mod guards;

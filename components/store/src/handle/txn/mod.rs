@@ -4,7 +4,9 @@ mod admit;
 mod barriers;
 mod confirm;
 
-use kv::read::Budget;
+use std::ops::ControlFlow;
+
+use kv::{keys::TxnRow, read::Budget};
 use types::{
     KeyRange,
     txn::{Lock, SafePoints},
@@ -35,6 +37,21 @@ impl Store {
         let view_of = |lock: &Lock| self.inner.views.find(self.inner.directory.find(&lock.key)?);
         locks.retain(|lock| view_of(lock).is_some_and(|view| view.is_leader()));
         Ok((locks, rest))
+    }
+
+    /// Returns whether this store's data has no version, lock or other row of transactions in a range; false if it cannot be read.
+    /// The caller must prove that the data is current. Blocks.
+    #[must_use]
+    pub fn lacks_txn_rows(&self, range: &KeyRange) -> bool {
+        let snapshot = self.inner.kv.snapshot();
+        TxnRow::ALL.into_iter().map(|row| row.range(range)).all(|rows| {
+            let mut is_empty = true;
+            let scanned = snapshot.scan(&rows.start_key, &rows.end_key, false, &mut |_, _| {
+                is_empty = false;
+                ControlFlow::Break(())
+            });
+            scanned.is_ok() && is_empty
+        })
     }
 
     /// Returns the counts since the store has started.
