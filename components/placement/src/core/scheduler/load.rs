@@ -3,7 +3,7 @@
 //! - A store's *excess* is its load beyond a level a little above the mean. Every move here lowers the sum of the squared
 //!   excesses, and only a lack of space raises it. So under steady load the moves end.
 //! - A leadership may follow a burst. A replica moves only if the store's overload and the region's load have both lasted much
-//!   longer than the move takes.
+//!   longer than the move takes. A split waits too if some store lacks the region, because balancing then moves its new replicas.
 //! - A region is split only if no whole region's move helps, and that of a part would. Parts have a least load, so the splits
 //!   end too.
 
@@ -159,7 +159,7 @@ fn find_shifts<'a>(view: &ClusterView<'_>, regions: &[RegionSummary<'a>], from: 
             is_move: false,
         }));
         let copy_time = Duration::from_secs(summary.size_bytes.unwrap_or(0) / LOAD_MOVE_BYTES_PER_SECOND);
-        if busy.lasted.min(view.store(from).overloaded_for) < LOAD_MOVE_TIME + copy_time {
+        if view.time_under_load(&summary, from) < LOAD_MOVE_TIME + copy_time {
             continue;
         }
         let may_take = |(to, store): &&(&StoreId, &StoreSummary)| {
@@ -209,7 +209,12 @@ fn divide(
     }
     let is_worth_it =
         |shift: &&Shift<'_>| shift.load >= view.margin() && view.helps(from, shift.to, shift.load / 4);
-    let divisible = shifts.iter().filter(is_worth_it).filter_map(|shift| {
+    let store_count = view.stores.values().filter(|store| store.takes_part()).count();
+    let is_due = |shift: &&Shift<'_>| {
+        store_count <= shift.summary.region.peers.len()
+            || view.time_under_load(&shift.summary, from) >= LOAD_MOVE_TIME
+    };
+    let divisible = shifts.iter().filter(is_worth_it).filter(is_due).filter_map(|shift| {
         let busy = &view.busy[&shift.summary.region.id];
         let Spread::Middle(key) = &busy.spread else { return None };
         Some((busy.of_leader(), shift.summary.region.id, key.clone()))
@@ -227,6 +232,11 @@ fn divide(
 impl ClusterView<'_> {
     fn excess(&self, load: u64) -> u128 {
         load.saturating_sub(self.mean_load * LOAD_LEVEL_PERCENT / 100).into()
+    }
+
+    /// Returns the time for which a busy region has been part of a store's overload.
+    fn time_under_load(&self, summary: &RegionSummary<'_>, id: StoreId) -> Duration {
+        self.busy[&summary.region.id].lasted.min(self.store(id).overloaded_for)
     }
 
     fn margin(&self) -> u64 {
