@@ -7,7 +7,7 @@ use serde::Serialize;
 use serde_json::json;
 use types::{
     ClusterVersion, Feature,
-    txn::{SafePoints, Timestamp},
+    txn::{SafePoints, ServicePoint, Timestamp},
 };
 
 use crate::{
@@ -50,7 +50,8 @@ struct Line {
     /// A text, because JSON's numbers end at 2^53 in many programs.
     timestamp: String,
     at: Moment,
-    expires: Moment,
+    /// Absent: never.
+    expires: Option<Moment>,
 }
 
 pub(crate) async fn run(verb: Verb) -> Result<Code> {
@@ -65,6 +66,11 @@ pub(crate) fn release_command(service: &str) -> String {
     format!("sheaf safe-point release {}", shell_quoted(&shown(service)))
 }
 
+/// Returns the end of a safe point; `None` if its TTL has saturated, which is how PD's clients say "never".
+pub(crate) fn expiry(point: ServicePoint) -> Option<Moment> {
+    (point.expires.0 < u64::MAX).then_some(Moment(point.expires.0))
+}
+
 async fn list(context: &Context) -> Result<Answer> {
     let (settings, status) = context.settings().await?;
     let points = points_of(settings);
@@ -73,7 +79,7 @@ async fn list(context: &Context) -> Result<Answer> {
         [
             line.service.clone().into(),
             Cell::moment(line.at),
-            Cell::moment(line.expires),
+            line.expires.map_or_else(|| Cell::new(u64::MAX, "never".to_owned()), Cell::moment),
             line.timestamp.clone().into(),
         ]
     };
@@ -136,9 +142,9 @@ fn lines(points: &SafePoints) -> Vec<Line> {
         service: shown(service),
         timestamp: point.ts.to_string(),
         at: Moment(point.ts.time().0),
-        expires: Moment(point.expires.0),
+        expires: expiry(*point),
     });
-    let mut lines: Vec<_> = all.filter(|line| line.expires > Moment::now()).collect();
+    let mut lines: Vec<_> = all.filter(|line| line.expires.is_none_or(|at| at > Moment::now())).collect();
     lines.sort_by_key(|line| line.at);
     lines
 }

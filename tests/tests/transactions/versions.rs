@@ -91,6 +91,7 @@ async fn an_operator_releases_the_safe_point_of_a_service_that_is_gone() -> Resu
         cluster.sheaf(&format!("safe-point release {words}"), code).await?;
     }
     assert_eq!(cluster.json("safe-point list", 0).await?["services"][0]["timestamp"], ts.to_string());
+    ensure!(cluster.sheaf("safe-point list", 0).await?.output.contains("never"));
     cluster.sheaf("safe-point release copy --yes", 0).await?;
     await_refusal(&client, ts, "old").await?;
     eventually("the audit trail", TIMEOUT, async || {

@@ -10,7 +10,11 @@ use super::{
     kinds::{self, CONFLICT_SHARE_MIN, CONFLICTS_PER_SECOND_MIN, LAG_MAX},
     since,
 };
-use crate::{Moment, safe_point::release_command, units};
+use crate::{
+    Moment,
+    safe_point::{expiry, release_command},
+    units,
+};
 
 /// The age of a transaction from which its lock counts as one that stays.
 const LOCK_AGE_MAX: Duration = Duration::from_mins(1);
@@ -57,7 +61,11 @@ fn stuck_safe_point(settings: &ClusterSettings, now: WallTime) -> Option<Finding
     let service = settings.safe_points.oldest_service(now).filter(|_| settings.due_safe_point(now).is_none());
     let (cause, next) = match service.filter(|_| settings.safe_points.gc >= settings.safe_points.txn) {
         Some((name, point)) => (
-            format!("service \"{}\" holds it until {}", input::escaped(name), Moment(point.expires.0)),
+            format!(
+                "service \"{}\" holds it {}",
+                input::escaped(name),
+                expiry(point).map_or_else(|| "forever".to_owned(), |at| format!("until {at}"))
+            ),
             format!("if that service is gone: {}", release_command(name)),
         ),
         None => (
