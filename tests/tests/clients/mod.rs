@@ -203,11 +203,6 @@ async fn client_go_newest() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_pd_client_of_client_gos_master() -> Result<()> {
-    work_through_failures(&[installed("go-router")?], "go").await
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn surrealdb_fork() -> Result<()> {
     work_through_failures(&[installed("surreal-raw")?], "rs").await
 }

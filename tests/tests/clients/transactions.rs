@@ -45,3 +45,9 @@ async fn client_go_commits_thirty_megabytes() -> Result<()> {
     ensure!(status.success(), "{status}");
     Ok(())
 }
+
+/// It moves no money, but its safe points need a cluster with transactions.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_pd_client_of_client_gos_master() -> Result<()> {
+    transact_through_failures(&[installed("go-router")?], "go").await
+}
