@@ -66,6 +66,8 @@ public final class Main {
   private static RawKVClient connect(String[] addresses) {
     TiConfiguration settings = TiConfiguration.createRawDefault(String.join(",", addresses));
     settings.setEnableAtomicForCAS(true);
+    // The warm-up writes the empty key, which the prefix of the test's certificate excludes.
+    settings.setWarmUpEnable(System.getenv("SHEAF_CERTS") == null);
     if (System.getenv("KEYSPACE") != null) {
       settings.setApiVersion(TiConfiguration.ApiVersion.V2);
     }
