@@ -57,6 +57,9 @@ pub(crate) const SPLIT_TIMEOUT: Duration = Duration::from_secs(60);
 /// The same for a `ScatterRegion`.
 pub(crate) const SCATTER_TIMEOUT: Duration = Duration::from_secs(60);
 
+/// The longest wait for another store within a call of PD that can be answered without it. Stock clients wait for two seconds.
+pub(crate) const PD_SIDE_CALL_TIMEOUT: Duration = Duration::from_millis(1_500);
+
 /// The longest wait for the answer to a request that one store forwards to another.
 pub(crate) const FORWARD_TIMEOUT: Duration = Duration::from_secs(5);
 

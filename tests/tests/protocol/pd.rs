@@ -9,7 +9,7 @@ use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,
 };
-use tonic::Code;
+use tonic::{Code, transport::Channel};
 
 use super::{TIMEOUT, alone};
 
@@ -57,6 +57,23 @@ async fn the_gc_state_lists_the_safe_points_of_services() -> Result<()> {
         Ok(())
     })
     .await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_gc_state_is_current_on_each_store_and_outlives_placement() -> Result<()> {
+    let mut cluster = Cluster::start(Options { keys: client::KeyMode::Txn, ..Options::default() }).await?;
+    let client = cluster.client().await?;
+    let safe_point = async |pd: &mut PdClient<Channel>| {
+        let state = pd.get_gc_state(pdpb::GetGcStateRequest::default()).await?.into_inner().gc_state;
+        anyhow::Ok(state.context("there is no state")?.txn_safe_point)
+    };
+    for at in (0..3).cycle().take(9) {
+        let (mut pd, target) = (PdClient::new(cluster.channel(at).await?), client.timestamp().await?.0);
+        pd.advance_txn_safe_point(pdpb::AdvanceTxnSafePointRequest { target, ..Default::default() }).await?;
+        assert_eq!(safe_point(&mut pd).await?, target);
+    }
+    (0..2).try_for_each(|at| cluster.kill(at))?;
+    safe_point(&mut PdClient::new(cluster.channel(2).await?)).await.map(drop)
 }
 
 async fn page(cluster: &Cluster, path: &str) -> Result<Value> {

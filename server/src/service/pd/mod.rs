@@ -380,8 +380,7 @@ impl pd_server::Pd for Pd {
     ) -> Reply<pdpb::GetGcStateResponse> {
         let request = request.into_inner();
         let running = self.running(request.header.as_ref())?;
-        // Every client asks again and again, so this store answers with what it knows.
-        let points = self.state.access.settings.borrow().safe_points.clone();
+        let points = safe_points::current(&self.state, running).await;
         let state = pdpb::GcState {
             keyspace_scope: request.keyspace_scope,
             txn_safe_point: points.txn.0,

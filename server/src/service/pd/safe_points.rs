@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use placement::MoveSafePoints;
 use proto::pdpb;
+use tokio::time::timeout;
 use tonic::Status;
 use types::{
     Feature,
@@ -12,10 +13,23 @@ use types::{
 };
 
 use super::{convert::header, status_of};
-use crate::{access::Caller, state::Running};
+use crate::{
+    access::Caller,
+    service::limits::PD_SIDE_CALL_TIMEOUT,
+    state::{Running, State},
+};
 
 /// The service under whose name TiKV's collectors ask how far they may go. It holds nothing back, for it never expires.
 const COLLECTOR: &str = "gc_worker";
+
+/// Returns placement's safe points, or this store's copy while placement is silent: client-go fails all reads when it has had no
+/// answer for 99 seconds. The copy may be older, which is safe because stores check each read themselves.
+pub(super) async fn current(state: &State, running: &Running) -> SafePoints {
+    match timeout(PD_SIDE_CALL_TIMEOUT, running.call(MoveSafePoints::default())).await {
+        Ok(Ok(points)) => points,
+        Ok(Err(_)) | Err(_) => SafePoints::clone(&state.access.settings.borrow().safe_points),
+    }
+}
 
 /// Returns the safe points after a change. A caller with prefixes changes nothing, because they hold for all keys.
 pub(super) async fn change(
