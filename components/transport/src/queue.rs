@@ -139,6 +139,11 @@ impl LaneQueue {
         state.generation
     }
 
+    /// Returns whether the last attempt to reach the store has failed.
+    pub(crate) fn is_down(&self) -> bool {
+        self.state.lock().is_down
+    }
+
     /// Records that the lane is open.
     pub(crate) fn on_open(&self) {
         self.state.lock().is_down = false;

@@ -124,6 +124,15 @@ impl GrpcTransport {
         known.into_iter().filter(is_unheard).map(|(id, _)| id).collect()
     }
 
+    /// Returns whether this store is `id`, or has lanes to it at this address and none has failed.
+    #[must_use]
+    pub fn reaches(&self, id: StoreId, address: &str) -> bool {
+        let is_up = |links: &StoreLinks| {
+            *links.address.borrow() == address && !links.queues.iter().any(|queue| queue.is_down())
+        };
+        id == self.shared.identity.store_id || self.shared.links.read().get(&id).is_some_and(is_up)
+    }
+
     fn start(&self, to: StoreId, address: String) -> StoreLinks {
         let (sender, receiver) = watch::channel(address);
         let signs = watch::Sender::new(0);

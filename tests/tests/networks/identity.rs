@@ -5,6 +5,7 @@ use client::{Client, KeyMode};
 use proto::{
     admin::{ClusterStatusRequest, admin_client::AdminClient},
     kvrpcpb::{Context, RawPutRequest, SplitRegionRequest, UnsafeDestroyRangeRequest},
+    pdpb::{GetAllStoresRequest, pd_client::PdClient},
     tikvpb::tikv_client::TikvClient,
 };
 use rustix::process::Signal;
@@ -93,6 +94,31 @@ async fn the_peer_of_a_request_tells_two_young_clusters_apart() -> Result<()> {
             "{region:?}"
         );
     }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_stock_client_destroys_no_range_of_the_cluster_at_a_dead_stores_address() -> Result<()> {
+    let options = Options { keys: KeyMode::Txn, ..Options::default() };
+    let mut one = Cluster::start(options.clone()).await?;
+    one.whole(3).await?;
+    let (mut addresses, id) = (one.addresses(), one.store_id(2).await?);
+    let dead = addresses.split_off(2);
+    one.kill(2)?;
+    let other = Cluster::start(Options { stores: 1, addresses: dead, ..options }).await?;
+    other.sheaf("key put user/1 x --yes", 0).await?;
+    // It succeeds once placement has a leader again.
+    one.sheaf("key put user/1 x --yes", 0).await?;
+    let client = tikv_client::TransactionClient::new(addresses).await?;
+    let destroyed = client.unsafe_destroy_range("a".to_owned().."z".to_owned()).await;
+    other.sheaf("key get user/1", 0).await?;
+    ensure!(destroyed.is_err());
+    let listed = PdClient::new(one.channel(0).await?).get_all_stores(GetAllStoresRequest::default()).await?;
+    let stores = listed.into_inner().stores;
+    ensure!(
+        stores.len() == 3 && stores.iter().all(|it| it.address.is_empty() == (it.id == id)),
+        "{stores:?}"
+    );
     Ok(())
 }
 

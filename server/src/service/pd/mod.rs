@@ -9,6 +9,7 @@ mod region_list;
 mod safe_points;
 pub(super) mod scatter;
 mod split;
+mod store_list;
 
 use std::{
     collections::{BTreeMap, btree_map::Entry},
@@ -28,6 +29,7 @@ use self::{
     region_list::list_regions,
     scatter::scatter,
     split::divide,
+    store_list::list_stores,
 };
 use crate::{
     access::{Caller, audited},
@@ -223,8 +225,7 @@ impl pd_server::Pd for Pd {
         let request = request.into_inner();
         let running = self.running(request.header.as_ref())?;
         let all = GetAllStores { has_removed: !request.exclude_tombstone_stores };
-        let statuses = running.call(all).await.map_err(status_of)?;
-        let stores = statuses.into_iter().map(store).collect();
+        let stores = list_stores(&self.state, running, all).await?;
         let header = Some(header(running.ident.cluster_id));
         Ok(Response::new(pdpb::GetAllStoresResponse { header, stores }))
     }
