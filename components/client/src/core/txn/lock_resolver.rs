@@ -23,8 +23,10 @@ use super::{Cluster, Patience, end_expired, sweep};
 /// The pause between two looks at the locks, and at the safe points.
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// The time for which an expired lock is left to the clients that meet it, in milliseconds.
-const GRACE_MS: u64 = 3_000;
+/// The bounds of the time for which an expired lock is left to the clients that meet it, in milliseconds. Some stock clients
+/// cannot end every lock, and wait for the store.
+const GRACE_MS_MIN: u64 = 3_000;
+const GRACE_MS_MAX: u64 = 30_000;
 
 /// The number of transactions whose ends begin together, and the time after which the next ones begin beside them.
 const GROUP_COUNT: usize = 64;
@@ -131,7 +133,7 @@ async fn look<F: Future<Output = Timestamp>>(
             .time();
         oldest = oldest.max(Some((now.0.saturating_sub(first_ts.time().0), first_ts)));
         let mut expired: BTreeMap<_, Vec<_>> = BTreeMap::new();
-        for lock in locks.into_iter().filter(|lock| lock.expiry().0.saturating_add(GRACE_MS) < now.0) {
+        for lock in locks.into_iter().filter(|lock| is_abandoned(lock, now)) {
             expired.entry(lock.start_ts).or_default().push(lock);
         }
         expired.retain(|start_ts, _| !ends.transactions.contains(start_ts));
@@ -149,6 +151,17 @@ async fn look<F: Future<Output = Timestamp>>(
     }
     store.on_oldest_lock(oldest.map(|(age_ms, start_ts)| (start_ts, Duration::from_millis(age_ms))));
     Ok(())
+}
+
+/// Returns whether the client of a lock counts as dead. A pessimistic transaction sends heartbeats. An optimistic one may send none,
+/// and only ask for a TTL that fits its size, which busy stores can exceed. So it gets that time again.
+fn is_abandoned(lock: &Lock, now: WallTime) -> bool {
+    let grace_ms = if lock.for_update_ts.is_zero() {
+        lock.ttl_ms.clamp(GRACE_MS_MIN, GRACE_MS_MAX)
+    } else {
+        GRACE_MS_MIN
+    };
+    lock.expiry().0.saturating_add(grace_ms) < now.0
 }
 
 async fn end(store: &impl OwnStore, start_ts: Timestamp, locks: Vec<Lock>) -> Timestamp {
@@ -270,6 +283,21 @@ mod tests {
         for _ in 0..2 {
             look(&CutOff::default(), KeyRange::ALL, &mut ends, end).now_or_never().unwrap().unwrap();
             assert_eq!(ends.tasks.len(), 200);
+        }
+    }
+
+    #[test]
+    fn an_optimistic_commit_may_take_twice_its_ttl() {
+        let start_ts = Timestamp::at(NOW);
+        for (ttl_ms, for_update_ts, life_ms) in [
+            (100, Timestamp::ZERO, 3_100),
+            (20_000, Timestamp::ZERO, 40_000),
+            (3_600_000, Timestamp::ZERO, 3_630_000),
+            (20_000, start_ts, 23_000),
+        ] {
+            let lock = Lock { start_ts, ttl_ms, for_update_ts, ..Lock::default() };
+            let verdicts = [0, 1].map(|more| is_abandoned(&lock, WallTime(NOW.0 + life_ms + more)));
+            assert_eq!(verdicts, [false, true], "{lock:?}");
         }
     }
 
