@@ -36,7 +36,7 @@ pub enum Error {
     },
     /// Versions that a transaction needs may be gone.
     #[error(
-        "timestamp {ts} is not above the safe point {safe_point}, so its versions may be gone: begin a new transaction, or raise the setting version_life"
+        "timestamp {ts} is not above the safe point {safe_point}, so its versions may be gone: begin a new transaction. The setting version_life, a client's GC and a restore move the safe point"
     )]
     BelowSafePoint { ts: Timestamp, safe_point: Timestamp },
     /// The command belongs to a former owner of a restore.
