@@ -65,6 +65,12 @@ impl ClusterId {
         peer_id.0.checked_sub(self.peer_base()).unwrap_or(peer_id.0)
     }
 
+    /// Returns whether a peer id lies too far from this cluster's ids to be one of them.
+    #[must_use]
+    pub fn is_foreign(self, peer_id: PeerId) -> bool {
+        self.number_of(peer_id) > u64::from(u32::MAX)
+    }
+
     /// Returns a number below 2^48, so that JavaScript reads peer ids exactly. Unless it is zero, it leaves the first 2^24 ids
     /// to older binaries.
     fn peer_base(self) -> u64 {

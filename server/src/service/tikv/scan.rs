@@ -63,7 +63,7 @@ pub(crate) async fn follow(
     refusal: Error,
 ) -> store::Result<Answer> {
     // The parts of the scan name no peer, so nothing else would notice that the peer's id has the offset of another cluster.
-    if context.peer.is_some_and(|(id, _)| store.ident().cluster_id.number_of(id) > u64::from(u32::MAX)) {
+    if context.peer.is_some_and(|(id, _)| store.ident().cluster_id.is_foreign(id)) {
         return Err(refusal);
     }
     let mut past_scan = PastScan::new(store.now().monotonic, context, scan, refusal)?;
