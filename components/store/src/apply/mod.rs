@@ -175,7 +175,8 @@ impl ApplyWorker {
                 return self.fail(region_id, "apply entries", &error);
             };
             if applier.is_halted {
-                let error = Error::Undetermined("this replica of the region is corrupt");
+                let error =
+                    Error::Undetermined("this replica of the region is corrupt, or its disk has failed");
                 return committed.proposals.into_iter().for_each(|proposal| proposal.answer(&error));
             }
             match applier.apply(committed, &*self.parts.kv, &mut self.round, &mut self.effects) {
@@ -188,9 +189,9 @@ impl ApplyWorker {
                     committed = rest;
                 }
                 Err(error) => {
-                    applier.is_halted =
-                        error.is_damage() && self.isolator.isolate(region_id, "apply entries", &error);
-                    if !applier.is_halted {
+                    // Also if the store ends: the round may go on until then, with further entries of this region.
+                    applier.is_halted = true;
+                    if !(error.is_damage() && self.isolator.isolate(region_id, "apply entries", &error)) {
                         self.fail(region_id, "apply entries", &error);
                     }
                     return;

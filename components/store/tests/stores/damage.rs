@@ -96,6 +96,29 @@ fn a_value_that_apply_cannot_decode_ends_the_store() {
 }
 
 #[test]
+fn a_store_that_ends_applies_no_entry_behind_the_failed_one() {
+    let mut cluster = two_regions();
+    spoil(&cluster, &keys::join(keys::user_key(b"a")));
+    let swap = CompareAndSwap { key: Bytes::from("a"), expected: None, replacement: None, ttl_seconds: 0 };
+    let context = RequestContext { region_id: RegionId::FIRST, ..RequestContext::default() };
+    let appliers = ["apply-0", "apply-1"];
+    for applier in appliers {
+        cluster.hang(FIRST, applier);
+    }
+    let _swap = cluster.start_submit(FIRST, context, Command::CompareAndSwap(swap));
+    cluster.advance(Duration::from_millis(10));
+    let put = cluster.start_put(FIRST, "b", "1");
+    cluster.advance(Duration::from_millis(10));
+    cluster.fuse(FIRST).allow_stop();
+    for applier in appliers {
+        cluster.resume(FIRST, applier);
+    }
+    let answer = cluster.finish(put);
+    assert!(matches!(answer, Err(Error::Undetermined(text)) if text.contains("is corrupt")), "{answer:?}");
+    assert!(cluster.fuse(FIRST).is_dead());
+}
+
+#[test]
 fn an_entry_that_cannot_be_read_ends_the_store() {
     let mut cluster = two_regions();
     // Nothing is flushed from here on, so the next run applies these entries again.

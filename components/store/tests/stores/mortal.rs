@@ -2,7 +2,7 @@
 
 use std::sync::{
     Arc,
-    atomic::{AtomicU64, Ordering},
+    atomic::{AtomicBool, AtomicU64, Ordering},
 };
 
 use bytes::Bytes;
@@ -14,6 +14,7 @@ pub(crate) struct Fuse {
     step_count: AtomicU64,
     /// The number of operations that still succeed.
     dies_at: AtomicU64,
+    may_stop: AtomicBool,
 }
 
 /// A log engine that passes all calls on to another one until its process dies.
@@ -24,7 +25,11 @@ pub(crate) struct MortalLog {
 
 impl Default for Fuse {
     fn default() -> Fuse {
-        Fuse { step_count: AtomicU64::new(0), dies_at: AtomicU64::new(u64::MAX) }
+        Fuse {
+            step_count: AtomicU64::new(0),
+            dies_at: AtomicU64::new(u64::MAX),
+            may_stop: AtomicBool::new(false),
+        }
     }
 }
 
@@ -37,6 +42,16 @@ impl Fuse {
     /// Lets the process die after `more` further operations.
     pub(crate) fn die_after(&self, more: u64) {
         self.dies_at.store(self.step_count() + more, Ordering::Relaxed);
+    }
+
+    /// Lets the store stop itself without a panic. Its current round then runs to the end.
+    pub(crate) fn allow_stop(&self) {
+        self.may_stop.store(true, Ordering::Relaxed);
+    }
+
+    pub(crate) fn on_stop(&self, reason: &str) {
+        assert!(self.is_dead() || self.may_stop.load(Ordering::Relaxed), "the store stops: {reason}");
+        self.dies_at.store(0, Ordering::Relaxed);
     }
 
     /// Returns whether the process has died.

@@ -380,5 +380,5 @@ impl Cluster {
 
 /// Returns the handler of fatal errors. Only a store whose process has died may stop by itself.
 fn fatal(fuse: Arc<Fuse>) -> store::Fatal {
-    Arc::new(move |reason| assert!(fuse.is_dead(), "the store stops: {reason}"))
+    Arc::new(move |reason| fuse.on_stop(reason))
 }
