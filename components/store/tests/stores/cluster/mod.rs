@@ -378,7 +378,7 @@ impl Cluster {
     }
 }
 
-/// Returns the handler of fatal errors. Only a store whose process has died may stop by itself.
+/// Returns the handler of fatal errors. Only a store whose process has died may stop by itself, unless the test allows it.
 fn fatal(fuse: Arc<Fuse>) -> store::Fatal {
     Arc::new(move |reason| fuse.on_stop(reason))
 }
