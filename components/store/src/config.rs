@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use types::RegionSize;
+
 /// Settings of a store, fixed at its start. Everything else is a constant (see `limits.rs`).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Config {
@@ -35,6 +37,10 @@ pub struct Config {
     pub region_split_bytes: u64,
     /// A region with more pairs is split; zero: never.
     pub region_split_keys: u64,
+    /// The limit on bytes follows the cluster's data up to this, if it is higher.
+    pub region_split_bytes_max: u64,
+    /// True if the limit on keys follows the cluster's data.
+    pub has_auto_split_keys: bool,
     /// Writes are refused while the device has fewer free bytes beside the room for flushes and compactions.
     pub reserve_bytes: u64,
     /// Bytes of proposals, entries, snapshots and messages that may be in memory at one time (see [`crate::Ledger`]).
@@ -57,8 +63,10 @@ impl Default for Config {
             flush_bytes: 48 << 20,
             log_kept_entries: 1_024,
             log_lag_entries_max: 100_000,
-            region_split_bytes: 96 << 20,
-            region_split_keys: 1_000_000,
+            region_split_bytes: RegionSize::AUTO_MIN.size_bytes,
+            region_split_keys: RegionSize::AUTO_MIN.key_count,
+            region_split_bytes_max: 0,
+            has_auto_split_keys: false,
             reserve_bytes: 256 << 20,
             memory_limit_bytes: 512 << 20,
         }

@@ -47,6 +47,7 @@ use crate::{
     router::{DiskReaders, Router},
     session_life::SessionLife,
     shared::Shared,
+    size::SplitLimit,
     view::{RegionView, ViewState, Views},
 };
 
@@ -153,6 +154,7 @@ fn share(
     let background = Arc::new(Background::new(Arc::clone(&ports.clock), config.raft_worker_count));
     ports.kv.set_pace(Arc::<Background>::clone(&background));
     let shared = Shared {
+        split_limit: Arc::new(SplitLimit::new(&config)),
         background,
         vote_not_before: ports.clock.monotonic() + raft::PROMISE,
         behaviour: Arc::new(behaviour(&config)),

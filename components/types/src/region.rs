@@ -95,11 +95,36 @@ impl RegionSize {
     /// Keys below which a change of their number is not reported.
     const STEP_KEYS: u64 = 1 << 10;
 
+    /// The automatic split limit of a small cluster. Larger ones have the same number of bytes for each key.
+    pub const AUTO_MIN: RegionSize = RegionSize { size_bytes: 96 << 20, key_count: 1_000_000 };
+
+    /// The largest automatic split limit. Such a region moves or is repaired in about a minute.
+    pub const AUTO_BYTES_MAX: u64 = 2 << 30;
+
+    /// The least number of full regions into which the automatic limit divides a store's data.
+    const AUTO_REGIONS_PER_STORE: u64 = 128;
+
+    /// Returns the automatic split limit for stores with this much data, without its lower bound. It is a power of two, and so
+    /// changes rarely.
+    #[must_use]
+    pub fn auto_bytes(store_bytes: u64) -> u64 {
+        1 << (store_bytes / RegionSize::AUTO_REGIONS_PER_STORE).clamp(1, RegionSize::AUTO_BYTES_MAX).ilog2()
+    }
+
+    /// Returns the automatic limit on keys that goes with a limit on bytes.
+    #[must_use]
+    pub fn auto_key_count(size_bytes: u64) -> u64 {
+        let least = RegionSize::AUTO_MIN;
+        size_bytes.clamp(least.size_bytes, RegionSize::AUTO_BYTES_MAX) * least.key_count / least.size_bytes
+    }
+
     /// Returns whether the size differs enough from the last reported one to report it again: by an eighth, and by a
-    /// mebibyte. Only merges go by the keys, and have room for twice their number.
+    /// mebibyte. Only merges go by the keys, and have room for twice their number. A region that has lost most of its keys
+    /// may be able to merge, however small it was.
     #[must_use]
     pub fn has_moved_from(&self, known: RegionSize) -> bool {
-        self.size_bytes.abs_diff(known.size_bytes) > (known.size_bytes / 8).max(RegionSize::STEP_BYTES)
+        self.key_count < known.key_count.div_ceil(2)
+            || self.size_bytes.abs_diff(known.size_bytes) > (known.size_bytes / 8).max(RegionSize::STEP_BYTES)
             || self.key_count.abs_diff(known.key_count)
                 > self.key_count.min(known.key_count).max(RegionSize::STEP_KEYS)
     }

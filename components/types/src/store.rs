@@ -104,6 +104,8 @@ pub struct ClusterSettings {
     pub voter_count: u32,
     /// True from a lowering of `voter_count` until no region has more voters.
     pub is_trimming: bool,
+    /// The split limit that suits the amount of data. Each store keeps it within its own bounds. Zero: the lower bound.
+    pub auto_region_bytes: u64,
     /// Placement balances peers and leaders over the stores. Repair never stops.
     pub is_balancing: bool,
     pub balance_by: Balancing,
@@ -341,6 +343,8 @@ pub struct StoreLoad {
     pub region_split_bytes: u64,
     /// The same for the number of keys.
     pub region_split_keys: u64,
+    /// The parts of these two limits that come from the automatic region size.
+    pub split_growth: crate::RegionSize,
     /// The bytes of snapshots that it has received since its start.
     pub snapshot_bytes: u64,
 }

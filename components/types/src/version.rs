@@ -97,6 +97,8 @@ pub enum Feature {
     SnapshotSources,
     /// The local rows in which a store keeps its disputed regions.
     DisputeRows,
+    /// The automatic region size in the settings, and the lower bounds of a store's split limits in its load.
+    AutoRegionSize,
 }
 
 impl Feature {
@@ -144,6 +146,7 @@ impl Feature {
             | Feature::FollowerReads
             | Feature::RecoveredSettings
             | Feature::SnapshotSources
+            | Feature::AutoRegionSize
             | Feature::DisputeRows => ClusterVersion(4),
         }
     }

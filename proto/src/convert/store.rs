@@ -123,6 +123,7 @@ impl From<ClusterSettings> for wire::SettingsRow {
             created_at_millis: settings.created.0,
             voter_count: settings.voter_count,
             is_trimming: settings.is_trimming,
+            auto_region_bytes: settings.auto_region_bytes,
             is_balance_stopped: !settings.is_balancing,
             stopped_balancing: settings.balance_by.names(false).map(str::to_owned).collect(),
             scrub_every_millis: settings.scrub_every.into_wire(),
@@ -191,6 +192,7 @@ impl TryFrom<wire::SettingsRow> for ClusterSettings {
             created: WallTime(row.created_at_millis),
             voter_count: row.voter_count,
             is_trimming: row.is_trimming,
+            auto_region_bytes: row.auto_region_bytes,
             is_balancing: !row.is_balance_stopped,
             balance_by: Balancing::of(|kind| row.stopped_balancing.iter().all(|name| name != kind.name())),
             scrub_every: row.scrub_every_millis.map(Duration::from_millis),
@@ -235,6 +237,8 @@ impl From<StoreLoad> for wire::StoreStats {
             diverged_region_count: load.diverged_region_count,
             region_split_bytes: load.region_split_bytes,
             region_split_keys: load.region_split_keys,
+            split_growth_bytes: load.split_growth.size_bytes,
+            split_growth_keys: load.split_growth.key_count,
             snapshot_bytes: load.snapshot_bytes,
             ..Default::default()
         }
@@ -254,6 +258,10 @@ impl From<wire::StoreStats> for StoreLoad {
             diverged_region_count: stats.diverged_region_count,
             region_split_bytes: stats.region_split_bytes,
             region_split_keys: stats.region_split_keys,
+            split_growth: types::RegionSize {
+                size_bytes: stats.split_growth_bytes,
+                key_count: stats.split_growth_keys,
+            },
             snapshot_bytes: stats.snapshot_bytes,
         }
     }
@@ -311,6 +319,7 @@ mod tests {
             let settings = ClusterSettings {
                 leader_zones: vec!["a".to_owned()],
                 is_trimming: true,
+                auto_region_bytes: 1 << 30,
                 balance_by: Balancing::of(|kind| kind != Balance::Load),
                 scrub_every: Some(Duration::ZERO),
                 grants: [(

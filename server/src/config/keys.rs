@@ -4,10 +4,10 @@ use input::boolean;
 
 use super::{
     Settings,
-    value::{count, duration, labels, log_filter, size},
+    value::{count, duration, labels, log_filter, size, split_bounds},
 };
 
-/// The value of a key that follows the machine.
+/// The value of a key that follows the machine, or the amount of data.
 pub(crate) const AUTO: &str = "auto";
 
 /// A key of the configuration.
@@ -21,6 +21,10 @@ pub(crate) struct Key {
 }
 
 impl Key {
+    pub(crate) fn follows_machine(&self) -> bool {
+        self.default == AUTO && !self.name.starts_with("region_split_")
+    }
+
     /// Returns the name of the environment variable that sets the key. `SHEAF_ADDR` and `SHEAF_CERTS` would look like
     /// the address and the certificates with which a command connects, so these keys have other names there.
     pub(crate) fn environment(&self) -> String {
@@ -231,17 +235,21 @@ pub(crate) const KEYS: &[Key] = &[
     },
     Key {
         name: "region_split_size",
-        default: "96MiB",
-        range: "0B to 1024GiB",
-        doc: "A larger region is split; 0B: never. Use the same value on all stores, because that of the region's leader counts.",
-        set: |settings, text| size(text, 0, 1 << 40).map(|bytes| settings.store.region_split_bytes = bytes),
+        default: AUTO,
+        range: "0B to 1024GiB, or bounds such as 96MiB..512MiB",
+        doc: "A larger region is split; 0B: never. With bounds the size follows the amount of data, and `auto` is 96MiB..2GiB. Use the same value on all stores, because that of the region's leader counts.",
+        set: |settings, text| {
+            (settings.store.region_split_bytes, settings.store.region_split_bytes_max) = split_bounds(text)?;
+            Ok(())
+        },
     },
     Key {
         name: "region_split_keys",
-        default: "1000000",
+        default: AUTO,
         range: "0 to 1000000000000",
-        doc: "A region with more keys is split; 0: never. Use the same value on all stores.",
+        doc: "A region with more keys is split; 0: never. `auto` is a million for each 96 MiB of the automatic region size. Use the same value on all stores.",
         set: |settings, text| {
+            settings.store.has_auto_split_keys = false;
             count(text, 0, 1_000_000_000_000).map(|count| settings.store.region_split_keys = count as u64)
         },
     },

@@ -91,7 +91,11 @@ impl Settings {
             log_filter: "info".to_owned(),
             runtime_thread_count: 0,
             drain_timeout: Duration::from_secs(10),
-            store: store::Config::default(),
+            store: store::Config {
+                region_split_bytes_max: types::RegionSize::AUTO_BYTES_MAX,
+                has_auto_split_keys: true,
+                ..store::Config::default()
+            },
             engines: EngineSettings { blob_bytes_min: 1 << 10, ..EngineSettings::default() },
             capacity,
             needs_tls: false,
@@ -155,7 +159,7 @@ impl Settings {
 
     /// Returns a sentence on the store's part of the machine, and then each key that may follow it, with its value.
     pub(crate) fn sizing(&self) -> (String, Vec<String>) {
-        let keys = KEYS.iter().zip(self.texts()).filter(|(key, _)| key.default == AUTO);
+        let keys = KEYS.iter().zip(self.texts()).filter(|(key, _)| key.follows_machine());
         let line = |(_, (name, text)): (_, (&str, Option<&str>))| {
             format!(
                 "{name} = {}{}",
@@ -316,7 +320,7 @@ mod tests {
             [1, 2, 3, 16, 1_000].into_iter().flat_map(|cores| (20..46).map(move |shift| (cores, shift)))
         {
             let settings = on(cores, 1 << shift, &[]);
-            assert!(KEYS.iter().all(|key| settings.is_fitted(key.name) == (key.default == AUTO)));
+            assert!(KEYS.iter().all(|key| settings.is_fitted(key.name) == key.follows_machine()));
             let EngineSettings { block_cache_bytes, log_memtable_bytes, kv_memtable_bytes, .. } =
                 settings.engines;
             let sum = settings.store.memory_limit_bytes

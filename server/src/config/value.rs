@@ -27,6 +27,16 @@ pub(crate) fn size(text: &str, min: u64, max: u64) -> Result<u64, String> {
     Ok(bytes)
 }
 
+/// Parses a fixed region size, or the bounds of an automatic one.
+pub(crate) fn split_bounds(text: &str) -> Result<(u64, u64), String> {
+    let Some((least, most)) = text.split_once("..") else {
+        return size(text, 0, 1 << 40).map(|bytes| (bytes, bytes));
+    };
+    let bytes_max = types::RegionSize::AUTO_BYTES_MAX;
+    let least = size(least, 1, bytes_max).map_err(|reason| format!("its lower bound: {reason}"))?;
+    Ok((least, size(most, least, bytes_max).map_err(|reason| format!("its upper bound: {reason}"))?))
+}
+
 /// Parses a number between `min` and `max`.
 pub(crate) fn count(text: &str, min: usize, max: usize) -> Result<usize, String> {
     let number: usize = text.trim().parse().map_err(|_| "it is not a whole number".to_owned())?;
@@ -87,6 +97,17 @@ pub(crate) fn distance(left: &str, right: &str) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_region_size_is_fixed_or_has_ascending_bounds() {
+        assert_eq!(split_bounds("0B"), Ok((0, 0)));
+        assert_eq!(split_bounds("1.5MiB .. 2GiB"), Ok((3 << 19, 2 << 30)));
+        for (text, bound) in
+            [("0B..1GiB", "lower"), ("..1GiB", "lower"), ("2MiB..1MiB", "upper"), ("1GiB..3GiB", "upper")]
+        {
+            assert!(split_bounds(text).is_err_and(|reason| reason.contains(bound)), "{text}");
+        }
+    }
 
     #[test]
     fn a_label_has_one_value() {

@@ -103,7 +103,7 @@ pub(crate) fn vitals(state: &State, running: &Running, request: VitalsRequest) -
             .collect(),
         lane_delays: delays.into_iter().map(delay_of).collect(),
         reserve_bytes: running.store.reserve_bytes() + running.store.disk_use().state.working_bytes,
-        region_split_bytes: state.settings.store.region_split_bytes,
+        region_split_bytes: running.store.region_split_bytes(),
         configuration: state
             .settings
             .texts()

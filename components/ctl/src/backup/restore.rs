@@ -25,7 +25,7 @@ use crate::{
 };
 
 /// The size of regions in a cluster whose stores split none by themselves.
-const REGION_BYTES_DEFAULT: u64 = 96 << 20;
+const REGION_BYTES_DEFAULT: u64 = types::RegionSize::AUTO_MIN.size_bytes;
 
 /// The longest wait for the repository after a failure, of which it may be the cause.
 const WITHDRAW_TIMEOUT: Duration = Duration::from_secs(3);
@@ -123,7 +123,7 @@ async fn prepare<'a>(
         replaces: args.replace,
         is_resumed: false,
     };
-    let restore = match repository.restore(cluster, options).await {
+    let mut restore = match repository.restore(cluster, options).await {
         Err(Error::NoBackup(id)) => return Err(args.place.no_backup(id)),
         Err(Error::RestoreOpen(other)) => {
             let hint = "repeat the command of that restore, or end it: sheaf backup abandon";
@@ -132,6 +132,13 @@ async fn prepare<'a>(
         prepared => prepared?,
     };
     check_cluster(args, cluster, &restore.manifest)?;
+    if cluster.settings.cluster_version.has(types::Feature::AutoRegionSize) {
+        // The region size will rise with the restored data. Stores split the regions that are filled before that.
+        let data_bytes = restore.manifest.totals(&restore.options.range).bytes;
+        let store_count = (cluster.status.stores.len() as u64).max(cluster.settings.voter_count.into());
+        let store_bytes = data_bytes / store_count.max(1) * u64::from(cluster.settings.voter_count);
+        restore.options.region_bytes = region_bytes.max(types::RegionSize::auto_bytes(store_bytes) / 2);
+    }
     Ok(restore)
 }
 

@@ -45,7 +45,7 @@ pub const SPLIT_PARTS_MAX: u32 = 256;
 /// sleeping one far less. With the default limit a store may have 100,000 regions.
 pub const REGION_BYTES: u64 = 5 << 10;
 
-/// The deadline of a search for keys at which to divide a region. By then a region of a hundred times the default size is
+/// The deadline of a search for keys at which to divide a region. By then a region of several times the largest automatic size is
 /// read. The caller hears meanwhile that the search goes on.
 pub const SPLIT_FIND_DEADLINE: Duration = Duration::from_secs(60);
 
@@ -330,6 +330,9 @@ pub const MERGE_BYTES_MAX: u64 = 24 << 20;
 
 /// A merged region also has at most this part of the bytes and keys at which stores split, so that it is not split again soon.
 pub const MERGE_SPLIT_PART: u64 = 4;
+
+/// The automatic region size falls only when it is this many times too large, so that it does not flap.
+pub(crate) const AUTO_SIZE_FALL_FACTOR: u64 = 4;
 
 /// Regions that one step of a recovery begins over lost keys. Their ids fit into one call.
 pub const BOOTSTRAPPED_REGIONS_MAX: usize = 1_024;

@@ -270,6 +270,7 @@ impl PlacementWorker {
 
     fn take_settings(&self, settings: ClusterSettings) {
         self.store.set_session_life(settings.session_life);
+        self.store.set_auto_region_bytes(settings.auto_region_bytes);
         self.store.set_safe_points(&settings.safe_points);
         self.store.set_hands_over_when_slow(settings.balancing().has(Balance::Speed));
         self.store.set_leader_preference(match settings.prefers(&self.record) {
@@ -523,6 +524,7 @@ fn load_of(store: &Store, events: &dyn PlacementEvents) -> StoreLoad {
         diverged_region_count: store.diverged_region_count(),
         region_split_bytes: store.region_split_bytes(),
         region_split_keys: store.region_split_keys(),
+        split_growth: store.split_growth(),
         snapshot_bytes: store.received_snapshot_bytes(),
     }
 }

@@ -28,7 +28,6 @@ pub(crate) use self::{
 use self::{effects::Effects, lock_waits::Waits, token_waits::TokenWaits};
 use crate::{
     background::Background,
-    config::Config,
     damage::{Cause, Damage},
     directory::RegionDirectory,
     disk::version::ActiveVersion,
@@ -41,6 +40,7 @@ use crate::{
     ports::PlacementClient,
     router::Router,
     shared::{Shared, parts},
+    size::SplitLimit,
     stages::Stages,
     txn::Txns,
     view::Views,
@@ -49,7 +49,7 @@ use crate::{
 parts! {
     background: Background,
     clock: dyn Clock,
-    config: Config,
+    split_limit: SplitLimit,
     damage: Damage,
     directory: RegionDirectory,
     health: OwnHealth,

@@ -6,7 +6,6 @@ use types::{Index, Instant, LogPosition, Region, RegionId, RegionSize};
 
 use super::{ApplyWorker, Parts, applier::Applier};
 use crate::{
-    config::Config,
     limits::COUNT_RETRY_INTERVAL,
     mail::{Measured, OperationMail, SizeMail},
     size::{
@@ -42,7 +41,7 @@ impl PostponedCounts {
     /// Begins a count of the region if one is due, and remembers the region if one will be.
     pub(super) fn count_or_postpone(&mut self, now: Instant, applier: &mut Applier, parts: &Parts) {
         let region_id = applier.region.id;
-        if applier.begin_counting(now, &parts.config) {
+        if applier.begin_counting(now, parts.split_limit.get(parts.version.get())) {
             parts.router.sizer.send(SizeMail::Measure(region_id));
         } else if applier.state.size.is_vague()
             && region_id != RegionId::PLACEMENT
@@ -91,10 +90,10 @@ fn equal_parts(size: &SizeEstimate, regions: &[Region]) -> Vec<SizeEstimate> {
 
 impl Applier {
     /// Decides whether the region is counted now. If so, the count is under way from here on.
-    fn begin_counting(&mut self, now: Instant, config: &Config) -> bool {
+    fn begin_counting(&mut self, now: Instant, limit: RegionSize) -> bool {
         let Some(term) = self.view.led_term() else { return false };
         let begin =
-            |counting: &mut Counting| counting.begin(now, &self.region, &self.state.size, term, config);
+            |counting: &mut Counting| counting.begin(now, &self.region, &self.state.size, term, limit);
         if let Some(sizing) = &mut self.sizing {
             return begin(&mut sizing.counting);
         }
@@ -107,7 +106,7 @@ impl Applier {
     }
 
     /// Takes the result of a count. Returns the keys at which to divide the region, if it is too large.
-    fn on_measured(&mut self, measured: Measured, config: &Config) -> Option<Vec<SplitKey>> {
+    fn on_measured(&mut self, measured: Measured, limit: RegionSize) -> Option<Vec<SplitKey>> {
         let Measured { position, known, counted } = measured;
         let is_paused = self.is_paused();
         // Without it, the count was begun by an applier that a snapshot has replaced.
@@ -125,11 +124,11 @@ impl Applier {
         size.removed_count = size.removed_count.saturating_sub(known.removed_count);
         size.measured = counted.size;
         size.is_rough = false;
-        let part_count = policy::part_count(counted.size, config);
+        let part_count = policy::part_count(counted.size, limit);
         let split_keys = counted.divide(part_count);
         (sizing.split_keys, sizing.total) = (split_keys.clone(), counted.size);
         tracing::debug!(region = self.region.id.0, size = ?counted.size, parts = split_keys.len() + 1, "region is counted");
-        policy::is_too_large(counted.size, config).then_some(split_keys)
+        policy::is_too_large(counted.size, limit).then_some(split_keys)
     }
 
     /// Divides the estimate with the region. Returns the size of each part, its own first.
@@ -167,7 +166,7 @@ impl ApplyWorker {
             sizing.counting.end();
         }
         let Some(measured) = measured else { return };
-        let split_keys = applier.on_measured(*measured, &self.parts.config);
+        let split_keys = applier.on_measured(*measured, self.parts.split_limit.get(self.parts.version.get()));
         // The end of the round writes the new size into the row and the view.
         self.effects.dirty.insert(region_id);
         let Some(split_keys) = split_keys else { return };

@@ -18,7 +18,8 @@ use bytes::Bytes;
 use engine::StoreIdent;
 use raft::MessageBody;
 use types::{
-    ClusterVersion, Entry, EntryKind, Outcome, Query, Region, RegionId, SizeEffect, StoreId, txn::TxnQuery,
+    ClusterVersion, Entry, EntryKind, Outcome, Query, Region, RegionId, RegionSize, SizeEffect, StoreId,
+    txn::TxnQuery,
 };
 
 use crate::{
@@ -350,13 +351,27 @@ impl Store {
     /// Returns the size above which this store splits a region; zero if it splits none.
     #[must_use]
     pub fn region_split_bytes(&self) -> u64 {
-        self.inner.config.region_split_bytes
+        self.inner.split_limit.get(self.cluster_version()).size_bytes
     }
 
     /// Returns the same for the number of keys.
     #[must_use]
     pub fn region_split_keys(&self) -> u64 {
-        self.inner.config.region_split_keys
+        self.inner.split_limit.get(self.cluster_version()).key_count
+    }
+
+    /// Returns the parts of these two limits that come from the automatic region size.
+    #[must_use]
+    pub fn split_growth(&self) -> RegionSize {
+        RegionSize {
+            size_bytes: self.region_split_bytes() - self.inner.config.region_split_bytes,
+            key_count: self.region_split_keys() - self.inner.config.region_split_keys,
+        }
+    }
+
+    /// Takes the region size that placement has chosen for the cluster's data.
+    pub fn set_auto_region_bytes(&self, bytes: u64) {
+        self.inner.split_limit.set_auto_bytes(bytes);
     }
 
     /// Returns the bytes that this store keeps free beside those for its flushes and compactions.

@@ -13,11 +13,13 @@
 
 mod estimate;
 mod expiring;
+mod limit;
 pub(crate) mod policy;
 pub(crate) mod split_keys;
 
 pub(crate) use self::{
     estimate::SizeEstimate,
     expiring::Expiring,
+    limit::SplitLimit,
     split_keys::{Counted, SplitKey},
 };

@@ -3,10 +3,7 @@
 use types::{Instant, Region, RegionId, RegionSize, Term};
 
 use super::SizeEstimate;
-use crate::{
-    config::Config,
-    limits::{RECOUNT_INTERVAL, SPLIT_PARTS_MAX},
-};
+use crate::limits::{RECOUNT_INTERVAL, SPLIT_PARTS_MAX};
 
 /// The last counts of a region, as its applier remembers them.
 #[derive(Debug, Default)]
@@ -35,13 +32,13 @@ impl Counting {
         region: &Region,
         size: &SizeEstimate,
         term: Term,
-        config: &Config,
+        limit: RegionSize,
     ) -> bool {
         if self.is_running || region.id == RegionId::PLACEMENT || region.configuration().is_joint() {
             return false;
         }
         let is_split_due =
-            is_too_large(size.estimate(), config) && (self.term != Some(term) || has_grown(size, config));
+            is_too_large(size.estimate(), limit) && (self.term != Some(term) || has_grown(size, limit));
 
         let is_refined_lately = self.refined_at.is_some_and(|at| now.since(at) < RECOUNT_INTERVAL);
         if is_split_due {
@@ -62,27 +59,27 @@ impl Counting {
 }
 
 /// Returns whether a region has to be divided.
-pub(crate) fn is_too_large(size: RegionSize, config: &Config) -> bool {
-    part_count(size, config) > 1
+pub(crate) fn is_too_large(size: RegionSize, limit: RegionSize) -> bool {
+    part_count(size, limit) > 1
 }
 
 /// Returns the number of parts into which to divide a region. Each part gets about two thirds of the limit, so that
 /// none has to be divided again soon. A region that is many times too large is divided into many parts at once.
-pub(crate) fn part_count(size: RegionSize, config: &Config) -> u64 {
+pub(crate) fn part_count(size: RegionSize, limit: RegionSize) -> u64 {
     let parts = |held: u64, limit: u64| {
         if limit == 0 || held <= limit { 1 } else { held / limit.saturating_mul(2).div_ceil(3) + 1 }
     };
-    let by_size = parts(size.size_bytes, config.region_split_bytes);
-    by_size.max(parts(size.key_count, config.region_split_keys)).min(SPLIT_PARTS_MAX)
+    let by_size = parts(size.size_bytes, limit.size_bytes);
+    by_size.max(parts(size.key_count, limit.key_count)).min(SPLIT_PARTS_MAX)
 }
 
 /// Returns whether the writes since the last count justify another one.
-fn has_grown(size: &SizeEstimate, config: &Config) -> bool {
+fn has_grown(size: &SizeEstimate, limit: RegionSize) -> bool {
     let is_half = |written: u64, counted: u64, limit: u64| {
         limit > 0 && counted.saturating_add(written) > limit && written >= counted.max(limit) / 2
     };
-    is_half(size.written.size_bytes, size.measured.size_bytes, config.region_split_bytes)
-        || is_half(size.written.key_count, size.measured.key_count, config.region_split_keys)
+    is_half(size.written.size_bytes, size.measured.size_bytes, limit.size_bytes)
+        || is_half(size.written.key_count, size.measured.key_count, limit.key_count)
 }
 
 #[cfg(test)]
@@ -95,9 +92,7 @@ mod tests {
 
     const MINUTE: Duration = Duration::from_secs(60);
 
-    fn config() -> Config {
-        Config { region_split_bytes: 1_000, region_split_keys: 100, ..Config::default() }
-    }
+    const LIMIT: RegionSize = RegionSize { size_bytes: 1_000, key_count: 100 };
 
     fn bytes(size_bytes: u64) -> RegionSize {
         RegionSize { size_bytes, key_count: 1 }
@@ -115,10 +110,10 @@ mod tests {
     /// Counts whenever it is due; how often that is.
     fn count_while(writes: u64, each_bytes: u64, held_bytes: impl Fn(u64) -> u64) -> u64 {
         let (mut counting, mut size, mut counted) = (Counting::default(), SizeEstimate::EMPTY, 0);
-        let config = Config { region_split_keys: 0, ..config() };
+        let limit = RegionSize { key_count: 0, ..LIMIT };
         for write in 0..writes {
             size.written += bytes(each_bytes);
-            if counting.begin(Instant::ZERO, &region(PeerRole::Voter), &size, Term(1), &config) {
+            if counting.begin(Instant::ZERO, &region(PeerRole::Voter), &size, Term(1), limit) {
                 size = SizeEstimate::measured(bytes(held_bytes(write)));
                 counting.end();
                 counted += 1;
@@ -129,12 +124,11 @@ mod tests {
 
     #[test]
     fn parts_are_two_thirds_of_the_limit() {
-        let parts = |size_bytes, key_count| part_count(RegionSize { size_bytes, key_count }, &config());
+        let parts = |size_bytes, key_count| part_count(RegionSize { size_bytes, key_count }, LIMIT);
         assert_eq!((parts(1_000, 100), parts(1_001, 1), parts(1, 101)), (1, 2, 2));
         assert_eq!((parts(2_000, 1), parts(10_000, 1)), (3, 15));
         assert_eq!(parts(u64::MAX, 1), SPLIT_PARTS_MAX);
-        let never = Config { region_split_bytes: 0, region_split_keys: 0, ..config() };
-        assert_eq!(part_count(bytes(u64::MAX), &never), 1);
+        assert_eq!(part_count(bytes(u64::MAX), RegionSize::default()), 1);
     }
 
     #[test]
@@ -151,20 +145,20 @@ mod tests {
     fn a_new_leader_counts_anew_and_nobody_twice_at_once() {
         let (mut counting, mut size) = (Counting::default(), SizeEstimate::measured(bytes(1_500)));
         let mut begin = |size: &SizeEstimate, role, term| {
-            counting.begin(Instant::ZERO, &region(role), size, Term(term), &config())
+            counting.begin(Instant::ZERO, &region(role), size, Term(term), LIMIT)
         };
         assert!(!begin(&size, PeerRole::DemotingVoter, 1), "a change of peers runs");
         assert!(begin(&size, PeerRole::Voter, 1));
         assert!(!begin(&size, PeerRole::Voter, 2), "it is under way");
         counting.end();
         let mut begin = |size: &SizeEstimate, term| {
-            counting.begin(Instant::ZERO, &region(PeerRole::Voter), size, Term(term), &config())
+            counting.begin(Instant::ZERO, &region(PeerRole::Voter), size, Term(term), LIMIT)
         };
         assert!(!begin(&size, 1), "nothing was written since");
         assert!(begin(&size, 2));
         counting.end();
         size.written = bytes(750);
-        assert!(counting.begin(Instant::ZERO, &region(PeerRole::Voter), &size, Term(2), &config()));
+        assert!(counting.begin(Instant::ZERO, &region(PeerRole::Voter), &size, Term(2), LIMIT));
     }
 
     #[test]
@@ -172,7 +166,7 @@ mod tests {
         let mut counting = Counting::default();
         let mut begin = |at: Duration, size: &SizeEstimate| {
             let now = Instant::ZERO + at;
-            let is_begun = counting.begin(now, &region(PeerRole::Voter), size, Term(1), &config());
+            let is_begun = counting.begin(now, &region(PeerRole::Voter), size, Term(1), LIMIT);
             counting.end();
             is_begun
         };

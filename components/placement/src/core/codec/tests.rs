@@ -60,6 +60,7 @@ pub(super) fn settings() -> ClusterSettings {
     ClusterSettings {
         leader_zones: vec!["a".to_owned()],
         is_trimming: true,
+        auto_region_bytes: 1 << 30,
         balance_by: types::Balancing::of(|kind| kind != types::Balance::Load),
         scrub_every: Some(Duration::ZERO),
         grants: [(

@@ -95,7 +95,10 @@ impl Serving {
         self.cluster.reported.loads.expire(self.cluster.now.monotonic);
         self.cluster.reported.moves.expire(self.cluster.now.monotonic);
         let view = self.view();
-        if self.cluster.retire_displaced(&view, txn) || self.end_trimming(txn) {
+        if self.cluster.retire_displaced(&view, txn)
+            || self.end_trimming(txn)
+            || self.cluster.draft_region_size(&view, txn)
+        {
             // The commit makes the scheduler look again.
             return;
         }

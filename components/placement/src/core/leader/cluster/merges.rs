@@ -4,13 +4,13 @@
 //! moves the smaller one. Then the leader of the left region carries out the merge. One operation holds both regions
 //! throughout, so no other can move them apart.
 
-use types::{Feature, Goal, Objection, PeerRole, Region, RegionId, RegionSize, StoreId, StoreLoad};
+use types::{Feature, Goal, Objection, PeerRole, Region, RegionId, StoreId};
 
 use super::{Cluster, changes::refusal};
 use crate::core::{
     api::{Error, OperationState, Result, operation::Operation},
     leader::transaction::Transaction,
-    limits::{MERGE_BYTES_MAX, MERGE_SPLIT_PART, TRANSFER_DEADLINE},
+    limits::TRANSFER_DEADLINE,
 };
 
 impl Cluster {
@@ -98,17 +98,5 @@ impl Cluster {
             return None;
         };
         Some((OperationState::Failed, reason.to_owned()))
-    }
-
-    /// Returns the size of the largest region that the scheduler may make by a merge.
-    pub(crate) fn merged_size_max(&self) -> RegionSize {
-        let lowest = |limit_of: fn(&StoreLoad) -> u64| {
-            let limits = self.reported.stores.values().map(|store| limit_of(&store.load));
-            limits.filter(|it| *it > 0).min().unwrap_or(u64::MAX) / MERGE_SPLIT_PART
-        };
-        RegionSize {
-            size_bytes: lowest(|it| it.region_split_bytes).min(MERGE_BYTES_MAX),
-            key_count: lowest(|it| it.region_split_keys),
-        }
     }
 }
