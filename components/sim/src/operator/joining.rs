@@ -16,7 +16,8 @@ use crate::world::{
 const LOOK_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The cluster's id, which is the same in each run.
-const CLUSTER: ClusterId = ClusterId(0x5EAF);
+/// Its high bits make peer ids as long as those of a real cluster.
+const CLUSTER: ClusterId = ClusterId(0x5EAF << 48);
 
 /// The registrations that have no answer yet.
 #[derive(Default)]

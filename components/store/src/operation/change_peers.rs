@@ -115,7 +115,8 @@ fn sorted(peers: impl Iterator<Item = PeerIdentity>) -> Vec<PeerIdentity> {
 }
 
 /// Begins a change. A change that is repeated under its id goes on, with the new goal if that differs: placement
-/// cancels a change with the present peers as its goal. Another change is refused until this one is done.
+/// cancels a change with the present peers as its goal. A goal for the present epoch also replaces another change: placement
+/// has one operation on a region at a time and repeats its goal, while the other change may never end by itself.
 pub(super) fn start(
     peer: &mut impl Context,
     now: Instant,
@@ -124,10 +125,10 @@ pub(super) fn start(
     change_id: u64,
 ) -> Result<()> {
     if let Some(running) = peer.state().change() {
-        if running.change_id != change_id {
+        if running.change_id != change_id && epoch.is_none() {
             return Err(running.refusal(peer));
         }
-        if running.goal == goal {
+        if running.change_id == change_id && running.goal == goal {
             // The epoch moves with each of its steps.
             return Ok(());
         }

@@ -87,3 +87,19 @@ fn a_removed_peer_hears_of_it_within_two_heartbeats() {
     let left = cluster.status(THIRD, RegionId::FIRST);
     assert!(left.is_none_or(|status| status.region.is_none()), "its data goes");
 }
+
+#[test]
+fn a_change_that_cannot_end_yields_to_the_next_goal_of_placement() {
+    let mut cluster = Cluster::with_stores(3);
+    let [_, absent, present] = crate::cluster::STORES;
+    let first = cluster.region(FIRST).peers[0];
+    cluster.cut(absent);
+    for (change_id, store_id) in [(7, absent), (8, present)] {
+        let peers =
+            vec![first, types::PeerIdentity { id: types::PeerId(2_000 + change_id), store_id, ..first }];
+        let (goal, epoch) = (types::Goal::Peers(peers.clone()), Some(cluster.region(FIRST).epoch));
+        assert_eq!(cluster.admin(FIRST, store::AdminAction::Goal { goal, epoch, change_id }), Ok(()));
+        cluster.advance(Duration::from_secs(3));
+        assert_eq!(cluster.region(FIRST).peers == peers, store_id == present);
+    }
+}

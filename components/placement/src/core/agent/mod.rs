@@ -137,8 +137,6 @@ pub(crate) struct Agent {
     ids: IdBlock,
     /// True if a call for more ids is pending.
     is_leasing: bool,
-    /// The last change of peers whose goal each region's leader here has received.
-    last_changes: BTreeMap<RegionId, u64>,
     /// The last digest that each region's leader here has proposed, with its term.
     last_digests: BTreeMap<RegionId, (Term, WallTime)>,
     gauge: Gauge,
@@ -175,7 +173,6 @@ impl Agent {
             splits: Splits::default(),
             ids: IdBlock::default(),
             is_leasing: false,
-            last_changes: BTreeMap::new(),
             last_digests: BTreeMap::new(),
             gauge: Gauge::default(),
             orphan_at: Instant::ZERO + ORPHAN_INTERVAL,
@@ -383,7 +380,7 @@ impl Agent {
             self.reports.want_full(self.now);
         }
         answer.wanted.iter().for_each(|range| self.reports.add_siblings(range, &*self.locals));
-        answer.goals.into_iter().for_each(|goal| self.pass_on(goal));
+        self.effects.extend(answer.goals.into_iter().map(Effect::Goal));
         self.effects.extend(answer.destroys.into_iter().map(Effect::Destroy));
         self.effects.extend(answer.absorbed.into_iter().map(Effect::ConfirmAbsorbed));
         // An unasked message must not undo a revocation. An answer may lower the revision: a recovery can lose changes,
@@ -407,24 +404,6 @@ impl Agent {
     pub(crate) fn on_format(&mut self, format: ClusterVersion) {
         self.record.data_format = format;
         self.reports.retry(self.now);
-    }
-
-    /// Passes a goal on to the region's leader. If that leader has the goal of an earlier change of peers, it first gets the goal
-    /// to stay as it is: placement has ended that change, and the leader refuses a second one while the first one runs.
-    fn pass_on(&mut self, goal: RegionGoal) {
-        let RegionGoal { region_id, operation_id, .. } = goal;
-        if !goal.goal.peers().is_empty() {
-            if self.last_changes.len() >= CACHE_ROUTES_MAX {
-                self.last_changes.clear();
-            }
-            let earlier = self.last_changes.insert(region_id, operation_id);
-            if let Some(earlier) = earlier.filter(|earlier| *earlier != operation_id)
-                && let Some(local) = self.locals.find_by_id(region_id)
-            {
-                self.effects.push(Effect::Goal(RegionGoal::stop(&local.region, earlier)));
-            }
-        }
-        self.effects.push(Effect::Goal(goal));
     }
 
     /// Retries the report, even if the refusal says that this store was removed: one faulty store could say so.
