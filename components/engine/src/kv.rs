@@ -128,6 +128,12 @@ pub trait KvEngine: Send + Sync {
         self.snapshot()
     }
 
+    /// Returns the same for an estimate of sizes. Its scans may show later writes, and an empty value in place of one that would
+    /// need a read of its own. A get returns that value.
+    fn size_snapshot(&self) -> Box<dyn KvSnapshot> {
+        self.bulk_snapshot()
+    }
+
     /// Returns a reader of the flushed data that passes every cache by; `None` if the engine has no caches.
     fn file_reader(&self) -> Option<Box<dyn FileReader>> {
         None

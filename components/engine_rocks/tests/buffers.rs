@@ -120,3 +120,22 @@ fn flushes_that_rocksdb_begins_by_itself_leave_that_of_the_store_due() {
     assert!(kv.unflushed_bytes() >= 20_000 * 100);
     assert!(kv.flush_room_bytes() < kv.unflushed_bytes());
 }
+
+#[test]
+fn a_scan_for_sizes_has_every_key_and_no_value_of_a_blob_file() {
+    let (folder, large) = (TempDir::new().unwrap(), vec![7; 2_000]);
+    let (kv, mut batch) = (open(&folder), KvBatch::new());
+    kv.use_version(types::ClusterVersion::LATEST).unwrap();
+    for (key, value) in [(b"a", &b"small"[..]), (b"b", &large), (b"c", &large), (b"e", &large)] {
+        batch.put(&[key], &[value]);
+    }
+    kv.write(&batch).and_then(|()| kv.flush()).unwrap();
+    batch.clear();
+    batch.delete(&[b"c"]);
+    batch.put(&[b"d"], &[&large]);
+    kv.write(&batch).unwrap();
+    let snapshot = kv.size_snapshot();
+    let lens = scan(&*snapshot, [b"a", b"e"], false, 9).into_iter().map(|[key, value]| (key[0], value.len()));
+    assert_eq!(Vec::from_iter(lens), [(b'a', 5), (b'b', 0), (b'd', 2_000)]);
+    assert_eq!(snapshot.get(b"b").unwrap().as_deref(), Some(&large[..]));
+}

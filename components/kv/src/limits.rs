@@ -76,3 +76,12 @@ pub const LOCK_SLICE_BYTES: usize = 256 << 10;
 
 #[deprecated = "use `COLLECT_RECORDS_MAX`"]
 pub const COLLECT_MARKS_MAX: usize = COLLECT_RECORDS_MAX;
+
+/// A count of a region reads every large value up to these bytes, then every second one for as many bytes, and so on ...
+pub(crate) const SAMPLE_STEP_BYTES: u64 = 1 << 20;
+
+/// ... down to one of this many.
+pub(crate) const SAMPLE_GAP_MAX: u64 = 16;
+
+/// A step also has this many times the largest value so far, so that an outlier stands in for no others.
+pub(crate) const SAMPLE_STEP_VALUES: u64 = 32;

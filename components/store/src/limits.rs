@@ -518,6 +518,9 @@ pub(crate) const SPLIT_PARTS_MAX: u64 = 32;
 /// The budget of one slice of the sizer, in bytes: a few milliseconds, and at most 4,096 rows.
 pub(crate) const COUNT_SLICE_BYTES: usize = 1 << 20;
 
+/// The bytes beyond a region's estimate from which its count takes no more rests.
+pub(crate) const COUNT_EXCESS_BYTES: u64 = 16 << 20;
+
 /// Callers that may wait for a region to be counted. Beyond it the answer is `Busy`.
 pub(crate) const COUNTS_ASKED_MAX: usize = 1_024;
 

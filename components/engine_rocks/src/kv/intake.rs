@@ -31,7 +31,7 @@ use super::{
     BUFFERS_PER_MEMTABLE, Database,
     buffer::{Buffer, Written},
     empty::{EmptyRanges, Probe},
-    layers::{Buffered, OwnedSnapshot},
+    layers::{Buffered, OwnedSnapshot, Purpose},
     range_deletion,
     reclaim::DeadBytes,
     snapshot::Snapshot,
@@ -264,7 +264,7 @@ impl Intake {
         // The database comes first. The open buffer may grow and be drained meanwhile, and must not show less than it.
         let database = Box::new(OwnedSnapshot::take(&self.database));
         let layers = Buffered::cover(Buffered::cover(database, &buffers.sealed), &buffers.open);
-        Snapshot { layers, empty: empty.known(), reports: self.reports.clone(), is_bulk: false }
+        Snapshot { layers, empty: empty.known(), reports: self.reports.clone(), purpose: Purpose::Client }
     }
 }
 

@@ -45,8 +45,16 @@ pub(super) struct Limits {
     pub(super) may_wait: bool,
     /// The most deleted or replaced rows between two pairs of a scan.
     pub(super) skipped_max: Option<u64>,
-    /// If true, the blocks that it reads stay out of the cache.
-    pub(super) is_bulk: bool,
+    pub(super) purpose: Purpose,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Purpose {
+    Client,
+    /// The blocks that it reads stay out of the cache.
+    Bulk,
+    /// Its scans also read no blob files.
+    Sizes,
 }
 
 /// The reason for which a scan has ended.
@@ -71,7 +79,7 @@ impl Limits {
     fn options(self) -> ReadOptions {
         let mut options = ReadOptions::default();
         options.set_read_tier(if self.may_wait { ReadTier::All } else { ReadTier::BlockCache });
-        options.fill_cache(!self.is_bulk);
+        options.fill_cache(self.purpose == Purpose::Client);
         options.set_max_skippable_internal_keys(self.skipped_max.unwrap_or(0));
         options
     }
@@ -101,7 +109,14 @@ impl Layer for OwnedSnapshot {
             return Ok(Ending::Done);
         }
         let mut options = limits.options();
-        options.set_iterate_lower_bound(start_key);
+        if limits.purpose == Purpose::Sizes && !is_reverse && !end_key.is_empty() {
+            let Some(rest) = self.borrow_owner().db.scan_without_blobs(start_key, end_key, visit) else {
+                return Ok(Ending::Done);
+            };
+            options.set_iterate_lower_bound(rest);
+        } else {
+            options.set_iterate_lower_bound(start_key);
+        }
         if !end_key.is_empty() {
             options.set_iterate_upper_bound(end_key);
         }

@@ -37,6 +37,7 @@ use types::{ClusterVersion, Feature};
 use self::{
     empty::{Prober, REPORTS_MAX},
     intake::Intake,
+    layers::Purpose,
     reclaim::Reclaimer,
     snapshot::{NoSnapshot, Snapshot},
     staged::{Staging, folder_in, synced_paths},
@@ -150,9 +151,9 @@ impl RocksKv {
             .ingest(|| self.health.keep(DiskAction::Ingest, self.database.db.ingest_tables(&options, paths)))
     }
 
-    fn snapshot_for(&self, is_bulk: bool) -> Box<dyn KvSnapshot> {
+    fn snapshot_for(&self, purpose: Purpose) -> Box<dyn KvSnapshot> {
         match self.health.check() {
-            Ok(()) => Box::new(Snapshot { is_bulk, ..self.intake.snapshot() }),
+            Ok(()) => Box::new(Snapshot { purpose, ..self.intake.snapshot() }),
             Err(_) => Box::new(NoSnapshot),
         }
     }
@@ -191,11 +192,15 @@ impl KvEngine for RocksKv {
     }
 
     fn snapshot(&self) -> Box<dyn KvSnapshot> {
-        self.snapshot_for(false)
+        self.snapshot_for(Purpose::Client)
     }
 
     fn bulk_snapshot(&self) -> Box<dyn KvSnapshot> {
-        self.snapshot_for(true)
+        self.snapshot_for(Purpose::Bulk)
+    }
+
+    fn size_snapshot(&self) -> Box<dyn KvSnapshot> {
+        self.snapshot_for(Purpose::Sizes)
     }
 
     fn file_reader(&self) -> Option<Box<dyn FileReader>> {

@@ -14,7 +14,7 @@ use engine::{Error, KvSnapshot, Result, Visit};
 
 use super::{
     empty::Probe,
-    layers::{Ending, Layer, Limits},
+    layers::{Ending, Layer, Limits, Purpose},
     spans::{Span, Spans},
 };
 
@@ -28,7 +28,7 @@ pub(super) struct Snapshot {
     /// Ranges without a pair in this snapshot.
     pub(super) empty: Arc<Spans>,
     pub(super) reports: Sender<Option<Probe>>,
-    pub(super) is_bulk: bool,
+    pub(super) purpose: Purpose,
 }
 
 /// A snapshot whose reads fail where they would take long.
@@ -36,7 +36,7 @@ struct WithoutWaiting<'a>(&'a Snapshot);
 
 impl Snapshot {
     fn limits(&self, may_wait: bool) -> Limits {
-        Limits { may_wait, skipped_max: None, is_bulk: self.is_bulk }
+        Limits { may_wait, skipped_max: None, purpose: self.purpose }
     }
 
     /// Scans a range, unless it has many deleted keys in a row. `rest` becomes the part behind the last pair that was visited.

@@ -4,6 +4,7 @@
 //! their callers in the source by these names, and makes each of them fail.
 
 mod calls;
+mod keys;
 mod rows;
 mod settings;
 

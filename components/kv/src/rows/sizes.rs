@@ -2,17 +2,24 @@
 //!
 //! Each kind lies in a range of its own, and the engine has no cursors. So each kind has a walk that reads a slice ahead,
 //! and the slices are merged by user key.
+//!
+//! A scan may [leave large values out](engine::KvEngine::size_snapshot). The walk reads a random sample of them, and takes each
+//! other one to be like the last of the sample. The sample thins out as it grows, so small regions are counted exactly.
 
 use std::{collections::VecDeque, ops::Range};
 
+use bytes::Bytes;
 use engine::KvSnapshot;
+use types::{Random, RegionId};
 
 use super::{RegionRows, RowKind, RowSize, Walk};
-use crate::{RegionTime, Result, read::Budget};
+use crate::{
+    Error, RegionTime, Result,
+    limits::{SAMPLE_GAP_MAX, SAMPLE_STEP_BYTES, SAMPLE_STEP_VALUES},
+    read::Budget,
+};
 
 /// A position in a region's user keys. It holds the keys of at most one slice for each kind.
-///
-/// Every slice must get the same engine snapshot.
 #[derive(Debug)]
 pub struct SizeWalk {
     sources: Vec<Source>,
@@ -28,10 +35,38 @@ struct Source {
     kind: &'static RowKind,
     size_bytes: RowSize,
     walk: Walk,
+    region_id: RegionId,
+    time: RegionTime,
+    sample: Sample,
     /// The user keys of the last slice, end to end, so that a row needs no allocation.
     keys: Vec<u8>,
     /// The rows that are read and not merged: the place of the user key in `keys`, and the size.
     rows: VecDeque<(Range<usize>, u64)>,
+}
+
+/// The values that were read by themselves.
+#[derive(Debug)]
+struct Sample {
+    random: Random,
+    read_bytes: u64,
+    /// The bytes after which the sample gets thinner.
+    step_bytes: u64,
+    /// `None` if its row has gone meanwhile.
+    last: Option<Bytes>,
+}
+
+impl Sample {
+    /// Returns the value of a key, or one that stands in for it.
+    fn value_of(&mut self, key: &[u8], snapshot: &dyn KvSnapshot) -> Result<Option<&[u8]>> {
+        let gap = (1 + self.read_bytes / self.step_bytes).min(SAMPLE_GAP_MAX);
+        if self.last.is_none() || self.random.below(gap) == 0 {
+            self.last = snapshot.get(key)?;
+            let size_bytes = (key.len() + self.last.as_ref().map_or(0, Bytes::len)) as u64;
+            self.read_bytes += size_bytes;
+            self.step_bytes = self.step_bytes.max(SAMPLE_STEP_VALUES * size_bytes);
+        }
+        Ok(self.last.as_deref())
+    }
 }
 
 impl SizeWalk {
@@ -39,8 +74,23 @@ impl SizeWalk {
         let RegionRows { region_id, parts } = rows;
         let sources = parts.into_iter().filter_map(|part| {
             let (kind, size_bytes) = (part.kind, part.kind.size_bytes?);
-            let walk = Walk::new(region_id, vec![part], Some(time));
-            Some(Source { kind, size_bytes, walk, keys: Vec::new(), rows: VecDeque::new() })
+            let walk = Walk::new(region_id, vec![part], None);
+            let sample = Sample {
+                random: Random::new(time.clock.0),
+                read_bytes: 0,
+                step_bytes: SAMPLE_STEP_BYTES,
+                last: None,
+            };
+            Some(Source {
+                kind,
+                size_bytes,
+                walk,
+                region_id,
+                time,
+                sample,
+                keys: Vec::new(),
+                rows: VecDeque::new(),
+            })
         });
         SizeWalk { sources: sources.collect(), key: Vec::new(), key_bytes: None }
     }
@@ -89,11 +139,25 @@ impl Source {
 
     fn read_slice(&mut self, snapshot: &dyn KvSnapshot, budget: &mut Budget) -> Result<()> {
         self.keys.clear();
+        let mut take = |key: &[u8], value: &[u8]| {
+            let value = if value.is_empty() { self.sample.value_of(key, snapshot)? } else { Some(value) };
+            let (user_key, start) = ((self.kind.user_key)(key), self.keys.len());
+            let corrupt = |malformed| Error::corruption(self.region_id, user_key, malformed);
+            if let Some(value) = value
+                && (self.kind.is_live)(key, value, self.time).map_err(corrupt)?
+            {
+                self.keys.extend_from_slice(user_key);
+                self.rows.push_back((start..self.keys.len(), (self.size_bytes)(key, value)));
+            }
+            Ok(())
+        };
+        let mut taken: Result<()> = Ok(());
         self.walk.advance(snapshot, budget, |key, value| {
-            let start = self.keys.len();
-            self.keys.extend_from_slice((self.kind.user_key)(key));
-            self.rows.push_back((start..self.keys.len(), (self.size_bytes)(key, value)));
-        })
+            if taken.is_ok() {
+                taken = take(key, value);
+            }
+        })?;
+        taken
     }
 
     fn first_key(&self) -> Option<&[u8]> {

@@ -1,8 +1,11 @@
 //! Tests of the kinds of rows, and of the walks over them.
 
-use std::sync::Arc;
+use std::sync::{
+    Arc,
+    atomic::{AtomicU64, Ordering},
+};
 
-use engine::KvEngine;
+use engine::{KvEngine, KvSnapshot, Visit};
 use types::{KeyRange, RegionId, WallTime};
 
 use super::{RegionRows, Walk};
@@ -108,4 +111,56 @@ fn a_damaged_value_ends_a_walk_over_live_rows_only() {
     let error = rows(3, "b", "c").walk_live(at(0)).read(&*engine.snapshot(), usize::MAX).unwrap_err();
     assert!(matches!(error, Error::Corruption { key, .. } if key == "b"));
     assert_eq!(slices(rows(3, "b", "c").walk_stored(), &*engine, usize::MAX), [["ub", "ubb"]]);
+}
+
+/// A snapshot whose scans leave all values out, with the number of its gets.
+struct KeysOnly(Box<dyn KvSnapshot>, AtomicU64);
+
+impl KvSnapshot for KeysOnly {
+    fn get(&self, key: &[u8]) -> engine::Result<Option<bytes::Bytes>> {
+        self.1.fetch_add(1, Ordering::Relaxed);
+        self.0.get(key)
+    }
+
+    fn scan(
+        &self,
+        start_key: &[u8],
+        end_key: &[u8],
+        is_reverse: bool,
+        visit: Visit<'_>,
+    ) -> engine::Result<()> {
+        self.0.scan(start_key, end_key, is_reverse, &mut |key, _| visit(key, &[]))
+    }
+
+    fn without_waiting(&self) -> Box<dyn KvSnapshot + '_> {
+        self.0.without_waiting()
+    }
+}
+
+#[test]
+fn a_sample_of_the_large_values_gives_the_size_whatever_their_pattern() {
+    let values = [vec![0; 1_000], vec![0; 7_000], [EXPIRES_AT_10, &[0; 4_000]].concat(), vec![0; 4_000]];
+    let keys = Vec::from_iter((0..40_000).map(|number| format!("u{number:05}")));
+    let engine = engine_with(keys.iter().map(String::as_bytes).zip(values.iter().map(Vec::as_slice).cycle()));
+    let snapshot = KeysOnly(engine.snapshot(), AtomicU64::new(0));
+    let (mut walk, mut size_bytes) = (rows(2, "", "").walk_sizes(at(20)), 0);
+    while !walk.is_done() {
+        walk.advance(&snapshot, &mut Budget::new(1 << 20), |_, bytes| size_bytes += bytes).unwrap();
+    }
+    assert!(size_bytes.abs_diff(120_000_000) < 6_000_000, "{size_bytes}");
+    assert!(snapshot.1.into_inner() < 5_000);
+}
+
+#[test]
+fn a_rare_huge_value_is_not_counted_for_its_neighbours() {
+    let (keys, value) =
+        (Vec::from_iter((0..20_000).map(|number| format!("u{number:05}"))), vec![0; 1_000_000]);
+    let lens = (1..).map(|number| if number % 1_000 == 0 { value.len() } else { 1_000 });
+    let engine = engine_with(keys.iter().map(String::as_bytes).zip(lens.map(|len| &value[..len])));
+    let snapshot = KeysOnly(engine.snapshot(), AtomicU64::new(0));
+    for seed in 0..10 {
+        let (mut walk, mut size_bytes) = (rows(2, "", "").walk_sizes(at(seed)), 0);
+        walk.advance(&snapshot, &mut Budget::new(usize::MAX), |_, bytes| size_bytes += bytes).unwrap();
+        assert!(size_bytes.abs_diff(40_000_000) < 8_000_000, "{size_bytes}");
+    }
 }

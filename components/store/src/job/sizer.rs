@@ -1,4 +1,7 @@
 //! The sizer counts regions and finds keys that divide them, a slice at a time, so that it delays no other work.
+//!
+//! Each slice has an engine snapshot of its own, because a snapshot keeps the replaced values of all regions on the disk. So a
+//! write during a count may count twice, as an overwrite does.
 
 use std::collections::VecDeque;
 
@@ -17,7 +20,7 @@ use crate::{
     disk::codec::{ApplyState, RegionRow},
     error::{Error, Result},
     health::state::own::OwnHealth,
-    limits::{COUNT_PARTS_MAX, COUNT_RETRY_AFTER, COUNT_SLICE_BYTES, COUNTS_ASKED_MAX},
+    limits::{COUNT_EXCESS_BYTES, COUNT_PARTS_MAX, COUNT_RETRY_AFTER, COUNT_SLICE_BYTES, COUNTS_ASKED_MAX},
     mail::{ApplyMail, Measured, SizeMail},
     request::{
         Responder,
@@ -63,7 +66,6 @@ struct Scan {
     last_split: Option<SplitTrace>,
     position: LogPosition,
     known: SizeEstimate,
-    snapshot: Box<dyn KvSnapshot>,
     walk: SizeWalk,
     sampler: KeySampler,
 }
@@ -140,7 +142,6 @@ impl Sizer {
                     last_split,
                     position: state.position,
                     known: state.size,
-                    snapshot,
                     walk,
                     sampler: KeySampler::new(),
                 });
@@ -153,12 +154,15 @@ impl Sizer {
     fn run_slice(&mut self, began: Instant) {
         let Some(mut scan) = self.running.take() else { return };
         let is_waited_for = matches!(scan.purpose, Purpose::Answer(..));
-        match scan.run_slice() {
+        // A count that rests could follow ascending writes for ever.
+        let is_chasing = scan.sampler.seen_bytes() > scan.known.estimate().size_bytes + COUNT_EXCESS_BYTES;
+        match scan.run_slice(&*self.parts.kv.size_snapshot()) {
             Ok(true) => self.finish(scan),
             Ok(false) => self.running = Some(scan),
             Err(error) => self.fail(scan.region.id, scan.purpose, error),
         }
-        self.next_slice = self.parts.background.charge(Job::Sizes, Priority::urgent_if(is_waited_for), began);
+        self.next_slice =
+            self.parts.background.charge(Job::Sizes, Priority::urgent_if(is_waited_for || is_chasing), began);
     }
 
     fn finish(&self, scan: Scan) {
@@ -204,10 +208,9 @@ impl Sizer {
 
 impl Scan {
     /// Counts one slice. Returns whether the region is at its end.
-    fn run_slice(&mut self) -> kv::Result<bool> {
+    fn run_slice(&mut self, snapshot: &dyn KvSnapshot) -> kv::Result<bool> {
         let mut budget = Budget::new(COUNT_SLICE_BYTES);
-        self.walk
-            .advance(&*self.snapshot, &mut budget, |key, size_bytes| self.sampler.visit(key, size_bytes))?;
+        self.walk.advance(snapshot, &mut budget, |key, size_bytes| self.sampler.visit(key, size_bytes))?;
         Ok(self.walk.is_done())
     }
 }

@@ -1,7 +1,7 @@
 //! The estimated size of a region: its size at the last count, and the bytes written since.
 //!
 //! The applier reads nothing for it. So a value that replaces another one counts in full, and a removed or expired one
-//! still counts. After a count, the estimate is therefore never below the true size, and exceeds it by no more than was
+//! still counts. After a count, the estimate is therefore never below the counted size, and exceeds it by no more than was
 //! written or removed since. The estimate of a split's part, or of a region whose count was lost, is a guess: it is
 //! *rough*.
 

@@ -8,7 +8,7 @@
 //!   └───── too large: keys ────────────────────────────────▶ reports the region ─────▶ requests the split
 //! ```
 //!
-//! The estimate ([`SizeEstimate`]) costs nothing. A count reads the whole region, so a worker of its own does it, in
+//! The estimate ([`SizeEstimate`]) costs nothing. A count reads all keys of the region, so a worker of its own does it, in
 //! slices and with pauses, and [`policy`] decides when.
 
 mod estimate;

@@ -50,6 +50,10 @@ impl KeySampler {
         self.seen += RegionSize { size_bytes, key_count: 1 };
     }
 
+    pub(crate) fn seen_bytes(&self) -> u64 {
+        self.seen.size_bytes
+    }
+
     pub(crate) fn finish(self) -> Counted {
         Counted { size: self.seen, split_keys: self.split_keys }
     }
