@@ -616,6 +616,9 @@ pub(crate) const SAMPLES_MAX: usize = 64;
 /// Digests that wait for the scrubber. Each keeps an engine snapshot, and placement compares no more regions at a time.
 pub(crate) const DIGESTS_WAITING_MAX: usize = 32;
 
+/// The mean time for a slice of the scrub's check of files, with its rest: half of what placement waits for a mebibyte.
+pub(crate) const SCRUB_SLICE_TIME_MAX: Duration = Duration::from_millis(500);
+
 /// The time of a thread that all background jobs may take together, in per cent and for each raft worker ...
 pub(crate) const BACKGROUND_PERCENT: u32 = 100;
 

@@ -9,6 +9,8 @@ pub struct DigestCommand {
     pub began: WallTime,
     /// True if an operator waits, or damage is suspected. Else peers rest between slices.
     pub is_urgent: bool,
+    /// True if peers only hash their rows, and do not read their files past the caches as well.
+    pub skips_files: bool,
 }
 
 /// The hash of one peer's rows at a [`DigestCommand`].

@@ -99,6 +99,8 @@ pub enum Feature {
     DisputeRows,
     /// The automatic region size in the settings, and the lower bounds of a store's split limits in its load.
     AutoRegionSize,
+    /// Comparisons of replicas that do not check the files, and their time in a region's row of the scrub.
+    RowComparisons,
 }
 
 impl Feature {
@@ -147,6 +149,7 @@ impl Feature {
             | Feature::RecoveredSettings
             | Feature::SnapshotSources
             | Feature::AutoRegionSize
+            | Feature::RowComparisons
             | Feature::DisputeRows => ClusterVersion(4),
         }
     }

@@ -1,7 +1,7 @@
 //! The start of a digest, which the scrubber finishes.
 
 use kv::{RegionTime, rows::RegionRows};
-use types::{Digest, DigestCommand, WallTime};
+use types::{Digest, DigestCommand, Instant, WallTime};
 use xxhash_rust::xxh3::Xxh3;
 
 use super::{Applier, Parts};
@@ -9,7 +9,8 @@ use crate::mail::Hashing;
 
 impl Applier {
     /// Hands the region's rows to the scrubber. The engine has all that is applied, which ends with the command.
-    pub(crate) fn begin_digest(&self, DigestCommand { began, is_urgent }: DigestCommand, parts: &Parts) {
+    pub(crate) fn begin_digest(&self, command: DigestCommand, parts: &Parts) {
+        let DigestCommand { began, is_urgent, skips_files } = command;
         assert!(!self.is_halted && !self.is_paused(), "a digest covers every entry up to its command");
         let (region_id, peer_id) = (self.region.id, self.view.read(|view| view.peer.id));
         let (index, own_since) = (self.state.position.index, self.state.own_since);
@@ -27,8 +28,9 @@ impl Applier {
                 copied_from: Some(self.state.copied_from).filter(|id| id.0 != 0),
             },
             is_urgent,
-            snapshot: parts.kv.bulk_snapshot(),
-            files: parts.kv.file_reader(),
+            snapshot: Some(parts.kv.bulk_snapshot()),
+            files: parts.kv.file_reader().filter(|_| !skips_files),
+            due_at: Instant::ZERO,
             unread: rows.ranges().cloned().collect(),
             walk: rows.walk_live(time),
             hasher: Xxh3::new(),

@@ -4,6 +4,7 @@
 use std::collections::VecDeque;
 
 use actor::{Now, Worker};
+use engine::KvSnapshot;
 use kv::read::Budget;
 use telemetry::names;
 use types::{Digest, Instant};
@@ -11,7 +12,7 @@ use types::{Digest, Instant};
 use crate::{
     background::{Background, Job, Priority},
     damage::Damage,
-    limits::{COUNT_SLICE_BYTES, DIGESTS_WAITING_MAX},
+    limits::{COUNT_SLICE_BYTES, DIGESTS_WAITING_MAX, SCRUB_SLICE_TIME_MAX},
     mail::Hashing,
     ports::PlacementClient,
     shared::{Shared, parts},
@@ -36,13 +37,15 @@ pub(crate) struct Scrubber {
 impl Hashing {
     /// Hashes a slice of the rows, or then reads one from the files. Returns whether both are at their end.
     fn advance(&mut self) -> kv::Result<bool> {
-        if !self.walk.is_done() {
-            self.hash_slice()?;
+        if let Some(snapshot) = self.snapshot.take() {
+            self.hash_slice(&*snapshot)?;
+            self.snapshot = (!self.walk.is_done()).then_some(snapshot);
             return Ok(self.walk.is_done() && self.files.is_none());
         }
         while let (Some(files), Some(range)) = (&mut self.files, self.unread.last_mut()) {
             if let Some(key) = files.verify(&range.start_key, &range.end_key, COUNT_SLICE_BYTES)? {
                 range.start_key = key;
+                self.due_at += SCRUB_SLICE_TIME_MAX;
                 return Ok(false);
             }
             self.unread.pop();
@@ -50,9 +53,9 @@ impl Hashing {
         Ok(true)
     }
 
-    fn hash_slice(&mut self) -> kv::Result<()> {
+    fn hash_slice(&mut self, snapshot: &dyn KvSnapshot) -> kv::Result<()> {
         let mut size_bytes = 0;
-        self.walk.advance(&*self.snapshot, &mut Budget::new(COUNT_SLICE_BYTES), |key, value| {
+        self.walk.advance(snapshot, &mut Budget::new(COUNT_SLICE_BYTES), |key, value| {
             for part in [key, value] {
                 self.hasher.update(&(part.len() as u64).to_le_bytes());
                 self.hasher.update(part);
@@ -99,20 +102,25 @@ impl Worker for Scrubber {
     type Mail = Box<Hashing>;
 
     fn round(&mut self, now: Now, mail: &mut Vec<Box<Hashing>>) {
-        for hashing in mail.drain(..) {
+        for mut hashing in mail.drain(..) {
+            hashing.due_at = now.monotonic;
             // Placement no longer waits for an earlier digest of the region. The oldest one is next to time out.
             self.waiting.retain(|other| other.digest.region_id != hashing.digest.region_id);
             self.waiting.drain(..self.waiting.len().saturating_sub(DIGESTS_WAITING_MAX - 1));
             self.waiting.push_back(hashing);
         }
         assert!(self.waiting.len() <= DIGESTS_WAITING_MAX, "few digests hold an engine snapshot");
-        let urgent = self.waiting.iter().position(|hashing| hashing.is_urgent);
-        let Some(at) = urgent.or_else(|| (self.next_slice <= now.monotonic).then_some(0)) else { return };
+        let is_urgent = self.waiting.iter().any(|hashing| hashing.is_urgent);
+        // An engine snapshot keeps the replaced values of all regions on the disk, so hashes go before checks of files.
+        let first =
+            self.waiting.iter().enumerate().min_by_key(|(_, it)| (it.snapshot.is_none(), !it.is_urgent));
+        let Some((at, _)) = first.filter(|_| is_urgent || self.next_slice <= now.monotonic) else { return };
         let Some(mut hashing) = self.waiting.remove(at) else { return };
         let has_ended = self.run_slice(&mut hashing);
-        // With a backlog it takes more than its minimum, so that the last digest comes in time.
-        let is_routine = self.waiting.is_empty() && !hashing.is_urgent;
-        let priority = if is_routine { Priority::Low } else { Priority::urgent_if(hashing.is_urgent) };
+        // Only a single check of files that is on time can do with the minimum.
+        let has_time =
+            self.waiting.is_empty() && hashing.snapshot.is_none() && now.monotonic < hashing.due_at;
+        let priority = if has_time && !is_urgent { Priority::Low } else { Priority::urgent_if(is_urgent) };
         self.next_slice = self.parts.background.charge(Job::Scrub, priority, now.monotonic);
         if !has_ended {
             self.waiting.insert(at, hashing);

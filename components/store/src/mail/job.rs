@@ -2,7 +2,7 @@
 
 use engine::{FileReader, KvSnapshot, LifecycleRecord};
 use kv::{keys::EngineRange, rows::Walk};
-use types::{ClusterVersion, Digest, KeyRange, RegionId};
+use types::{ClusterVersion, Digest, Instant, KeyRange, RegionId};
 use xxhash_rust::xxh3::Xxh3;
 
 use super::operation::RemovedPeer;
@@ -64,7 +64,10 @@ pub(crate) enum CollectorMail {
 pub(crate) struct Hashing {
     pub(crate) digest: Digest,
     pub(crate) is_urgent: bool,
-    pub(crate) snapshot: Box<dyn KvSnapshot>,
+    /// `None` once all rows are hashed.
+    pub(crate) snapshot: Option<Box<dyn KvSnapshot>>,
+    /// The time by which the work so far has to be done, if the digest is to arrive in time.
+    pub(crate) due_at: Instant,
     pub(crate) walk: Walk,
     pub(crate) hasher: Xxh3,
     /// The snapshot may answer from caches, so a digest is sent only after the device has been read too.

@@ -43,7 +43,7 @@ pub(crate) fn overwrite(cluster: &Cluster, store: StoreId, key: &str, row: &[u8]
 }
 
 fn digests(cluster: &mut Cluster, began: u64) -> [Digest; 3] {
-    let command = DigestCommand { began: WallTime(began), is_urgent: false };
+    let command = DigestCommand { began: WallTime(began), is_urgent: false, skips_files: false };
     assert_eq!(cluster.admin(FIRST, AdminAction::Digest(command)), Ok(()));
     assert_eq!(cluster.put(FIRST, "later", "1"), Ok(Outcome::Done));
     cluster.advance(WHILE);

@@ -10,7 +10,7 @@ use crate::core::{
     state::rows::{Row, RowKey, Verified, decode_number, decode_stores, encode_number, encode_stores},
 };
 
-proto::messages! { Verified => wire::VerifiedRow { at as at_millis, is_disputed, disputed_at as disputed_at_millis } }
+proto::messages! { Verified => wire::VerifiedRow { at as at_millis, is_disputed, disputed_at as disputed_at_millis, hashed_at as hashed_at_millis } }
 proto::message_fields! { OperationStatus => wire::OperationRow, RegionGoal => wire::Goal }
 
 impl Row {

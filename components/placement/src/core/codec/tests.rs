@@ -343,7 +343,10 @@ pub(super) fn responses() -> Vec<Response> {
         absorbed: vec![RegionId(11)],
         orders: vec![
             Order::Split(RegionId(7), Epoch::FIRST, "m".into()),
-            Order::Digest(RegionId(7), types::DigestCommand { began: WallTime(1), is_urgent: true }),
+            Order::Digest(
+                RegionId(7),
+                types::DigestCommand { began: WallTime(1), is_urgent: true, skips_files: true },
+            ),
             Order::Dispute(RegionId(7)),
             Order::Quarantine(RegionId(7), PeerId(8)),
         ],

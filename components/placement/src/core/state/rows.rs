@@ -135,6 +135,15 @@ pub(crate) struct Verified {
     pub is_disputed: bool,
     /// The beginning of the first comparison that has found it. Zero: there is none, or it is not known.
     pub disputed_at: WallTime,
+    /// The beginning of a comparison after `at` that has found all copies equal, but has not checked their files. Zero: none.
+    pub hashed_at: WallTime,
+}
+
+impl Verified {
+    /// Returns the last time at which all copies were known to be equal.
+    pub(crate) fn equal_at(self) -> WallTime {
+        self.at.max(self.hashed_at)
+    }
 }
 
 /// The rows as last read and committed, byte for byte. They make the conditions of a transaction.

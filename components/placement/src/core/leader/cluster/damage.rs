@@ -96,6 +96,9 @@ impl Cluster {
             let parents = removed.iter().filter(|old| old.range.overlaps(&new.range));
             let worse = |one: Verified, other: Verified| Verified {
                 at: one.at.min(other.at),
+                hashed_at: Some(one.equal_at().min(other.equal_at()))
+                    .filter(|at| *at > one.at.min(other.at))
+                    .unwrap_or_default(),
                 is_disputed: one.is_disputed || other.is_disputed,
                 disputed_at: [one, other]
                     .iter()

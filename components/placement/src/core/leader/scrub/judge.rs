@@ -50,5 +50,5 @@ pub(super) fn judge(region: &Region, digests: &[Digest], before: Verified) -> Ju
 
 /// Returns whether a peer has taken no snapshot since all copies were last equal.
 pub(super) fn is_independent(digest: &Digest, before: Verified) -> bool {
-    (Digest::ALWAYS..=before.at.max(Digest::ALWAYS)).contains(&digest.own_since)
+    (Digest::ALWAYS..=before.equal_at().max(Digest::ALWAYS)).contains(&digest.own_since)
 }

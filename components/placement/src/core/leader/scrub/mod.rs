@@ -307,15 +307,17 @@ impl Scrubber<'_> {
         let Some(region) = self.cluster.find_region(region_id).filter(is_free).cloned() else { return false };
         let since = scrubs.asked.get(&region_id).map(|(_, answer)| answer.since).unwrap_or_default();
         let before = self.cluster.verified_of(region_id);
-        let began = self.cluster.now.wall.max(since).max(WallTime(before.at.max(before.disputed_at).0 + 1));
+        let began =
+            self.cluster.now.wall.max(since).max(WallTime(before.equal_at().max(before.disputed_at).0 + 1));
         let size_bytes = self.cluster.reported.size(region_id).unwrap_or_default().size_bytes;
         let time = SCRUB_DEADLINE + Duration::from_secs((size_bytes >> 20).min(1 << 20));
         let (deadline, grace_until) =
             (self.cluster.now.monotonic + time, self.cluster.now.monotonic + time / MOVE_SCRUB_GRACE_PART);
         let before_move = operation_id.map(|operation_id| WaitingMove { operation_id, grace_until });
+        let skips_files = operation_id.is_some_and(|id| self.may_skip_files(id, &region, &members));
         let scrubs = &mut self.scrubs;
         scrubs.last_began = began.max(WallTime(scrubs.last_began.0 + 1));
-        let command = DigestCommand { began: scrubs.last_began, is_urgent };
+        let command = DigestCommand { began: scrubs.last_began, is_urgent, skips_files };
         scrubs.runs.insert(
             region_id,
             Run { region, members, command, deadline, before_move, digests: BTreeMap::new() },

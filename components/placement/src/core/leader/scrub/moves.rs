@@ -7,7 +7,9 @@
 
 use std::collections::BTreeMap;
 
-use types::{Digest, PeerIdentity, PeerRole, Region, StoreId, WallTime};
+use types::{
+    Digest, Feature, PeerId, PeerIdentity, PeerRole, Region, RegionId, RegionSize, StoreId, WallTime,
+};
 
 use super::{Run, Scrubber, judge::is_independent};
 use crate::core::{
@@ -30,8 +32,10 @@ impl Scrubber<'_> {
             return;
         }
         let mut counts = BTreeMap::<StoreId, usize>::new();
-        for peer in runs.values().filter(|run| run.before_move.is_some()).flat_map(|run| &run.region.peers) {
-            *counts.entry(peer.store_id).or_default() += 1;
+        for Run { region, .. } in runs.values().filter(|run| run.before_move.is_some()) {
+            for peer in &region.peers {
+                *counts.entry(peer.store_id).or_default() += self.weight_of(region.id);
+            }
         }
         for (operation_id, region_id, is_of_operator, members) in waiting {
             let region = self.cluster.find_region(region_id);
@@ -43,9 +47,30 @@ impl Scrubber<'_> {
                 .all(|id| counts.get(id).is_none_or(|count| *count < MOVE_SCRUBS_PER_STORE_MAX))
                 && self.begin_run_of(region_id, members, is_of_operator, Some(operation_id), txn)
             {
-                store_ids.into_iter().for_each(|id| *counts.entry(id).or_default() += 1);
+                store_ids
+                    .into_iter()
+                    .for_each(|id| *counts.entry(id).or_default() += self.weight_of(region_id));
             }
         }
+    }
+
+    /// Returns the number of comparisons for which that of a region counts. Each holds engine snapshots while it waits its turn.
+    fn weight_of(&self, region_id: RegionId) -> usize {
+        let size_bytes = self.cluster.reported.size(region_id).unwrap_or_default().size_bytes;
+        let weight = usize::try_from(size_bytes / RegionSize::AUTO_MIN.size_bytes).unwrap_or(usize::MAX);
+        weight.clamp(1, MOVE_SCRUBS_PER_STORE_MAX)
+    }
+
+    /// Returns whether equal rows suffice for a move. Damage that a cache hides does not reach a new replica, so a move that
+    /// writes one for each that it drops leaves no fewer intact ones.
+    pub(super) fn may_skip_files(&self, operation_id: u64, region: &Region, members: &[PeerId]) -> bool {
+        let goal = self.cluster.operations.find(operation_id).map_or(&[][..], |it| it.goal.peers());
+        let is_new =
+            |peer: &&PeerIdentity| peer.role == PeerRole::Voter && region.find_peer(peer.id).is_none();
+        let dropped_count = region.peers.iter().filter(|peer| !goal.contains(peer)).count();
+        self.cluster.settings.cluster_version.has(Feature::RowComparisons)
+            && members.len() == region.peers.len()
+            && goal.iter().filter(is_new).count() >= dropped_count
     }
 
     /// Returns whether the comparison before a move is judged by these digests, although some are missing.

@@ -19,7 +19,7 @@ impl Scrubber<'_> {
         let Run { region, members, command, deadline, digests, .. } = run;
         if self.cluster.find_region(region.id) != Some(region) {
             // An urgent comparison is repeated.
-            self.scrubs.wanted.extend(command.is_urgent.then_some(region.id));
+            self.scrubs.wanted.extend((command.is_urgent && !command.skips_files).then_some(region.id));
             return true;
         }
         let digests: Vec<Digest> = digests.values().copied().collect();
@@ -71,9 +71,13 @@ impl Scrubber<'_> {
             judge(region, digests, Verified { is_disputed: before.is_disputed && !is_decided, ..before });
         let row = if judgement == Judgement::Equal {
             scrubs.disputes.remove(&region.id);
-            // A missing digest is never equal.
-            let at = if digests.len() == region.peers.len() { command.began } else { before.at };
-            Verified { at, ..Verified::default() }
+            let (at, hashed_at) = match (digests.len() == region.peers.len(), command.skips_files) {
+                // A missing digest is never equal.
+                (false, _) => (before.at, before.hashed_at),
+                (true, true) => (before.at, command.began),
+                (true, false) => (command.began, WallTime(0)),
+            };
+            Verified { at, hashed_at, ..Verified::default() }
         } else {
             scrubs.disputes.insert(region.id, (region.epoch, members.clone()));
             let is_first = before.disputed_at == WallTime(0)
@@ -101,6 +105,8 @@ impl Scrubber<'_> {
         let (scrubs, id) = (&mut self.scrubs, region.id.0);
         let suspect = scrubs.suspects.remove(&region.id);
         let (verdict, text) = match judgement {
+            // Repairs and operators wait for the check of the files.
+            Judgement::Equal if run.command.skips_files => return (Verdict::Pending, String::new()),
             Judgement::Equal if digests.len() < region.peers.len() => {
                 self.on_proven(region.id);
                 return (Verdict::Pending, String::new());
