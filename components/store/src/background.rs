@@ -26,6 +26,7 @@ pub(crate) enum Job {
     Reclaim,
     Snapshots,
     Backup,
+    Trash,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -125,7 +126,7 @@ impl engine::Pace for Background {
 
 impl Shares {
     fn charge(&mut self, job: Job, priority: Priority, began: Instant, now: Instant) -> Instant {
-        let frees_space = matches!(job, Job::Expiry | Job::Versions | Job::Reclaim);
+        let frees_space = matches!(job, Job::Expiry | Job::Versions | Job::Reclaim | Job::Trash);
         let priority = if frees_space && self.is_space_scarce { Priority::Urgent } else { priority };
         let (percent, (.., rest_max)) = (self.percent(job, priority, now), BACKGROUND_JOBS[job as usize]);
         let account = &mut self.accounts[job as usize];
@@ -183,7 +184,7 @@ mod tests {
 
     #[test]
     fn each_job_keeps_its_minimum() {
-        let jobs = [Scrub, Sizes, Expiry, Versions, Reclaim, Snapshots, Backup];
+        let jobs = [Scrub, Sizes, Expiry, Versions, Reclaim, Snapshots, Backup, Trash];
         assert_eq!(jobs.map(|job| format!("{job:?}").to_lowercase()), BACKGROUND_JOBS.map(|it| it.0));
         assert_eq!(run(busy(), jobs.map(|job| (job, Normal))), BACKGROUND_JOBS.map(|it| u64::from(it.1)));
     }

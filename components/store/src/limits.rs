@@ -627,7 +627,7 @@ pub(crate) const BACKGROUND_PERCENT_BUSY: u32 = 25;
 
 /// Each job's name, its least share in per cent, and its longest rest. Jobs that must keep up with the writes get more. A rest is
 /// shorter than the timeout of the job's caller. A slice of the engine is a whole compaction.
-pub(crate) const BACKGROUND_JOBS: [(&str, u32, Duration); 7] = [
+pub(crate) const BACKGROUND_JOBS: [(&str, u32, Duration); 8] = [
     ("scrub", 4, Duration::from_secs(2)),
     ("sizes", 3, Duration::from_secs(1)),
     ("expiry", 8, Duration::from_secs(1)),
@@ -635,6 +635,7 @@ pub(crate) const BACKGROUND_JOBS: [(&str, u32, Duration); 7] = [
     ("reclaim", 5, Duration::from_secs(60)),
     ("snapshots", 5, Duration::from_millis(500)),
     ("backup", 5, Duration::from_secs(1)),
+    ("trash", 5, Duration::from_millis(500)),
 ];
 
 /// The wait of a request on its store that shrinks the budget: longer than an fsync or a read of a disk that has no queue.

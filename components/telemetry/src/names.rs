@@ -86,7 +86,7 @@ metrics! {
     KV_DISK_BYTES = "sheaf_kv_disk_bytes", Gauge, [], "Size of the KV engine's files in bytes.";
     KV_PENDING_COMPACTION_BYTES = "sheaf_kv_pending_compaction_bytes", Gauge, [], "Estimate of the bytes that the KV engine's compactions still have to rewrite.";
     ENGINE_WRITTEN_BYTES = "sheaf_engine_written_bytes_total", Counter, ["source"], "Bytes that the engines have written to files: log_entries, log_states, log_flushes, log_compactions, data_flushes, data_compactions.";
-    BACKGROUND_SHARE = "sheaf_background_share_ratio", Gauge, ["work"], "Share of a thread's time that a background job has taken in the last five seconds: scrub, sizes, expiry, versions, reclaim, snapshots, backup.";
+    BACKGROUND_SHARE = "sheaf_background_share_ratio", Gauge, ["work"], "Share of a thread's time that a background job has taken in the last five seconds: scrub, sizes, expiry, versions, reclaim, snapshots, backup, trash.";
     TRASH_BYTES = "sheaf_trash_bytes", Gauge, [], "Bytes of removed replicas' data that the store keeps for up to an hour.";
 
     BACKUP_HOLDS = "sheaf_backup_holds_total", Counter, [], "Attempts to take a consistent cut for a backup. Each pauses writes for at most 1.5 s.";

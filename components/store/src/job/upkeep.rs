@@ -284,6 +284,6 @@ impl Worker for Upkeep {
     }
 
     fn deadline(&self) -> Option<Instant> {
-        Some(if self.trash.has_work() { Instant::ZERO } else { self.next_check })
+        Some(self.trash.deadline().map_or(self.next_check, |at| at.min(self.next_check)))
     }
 }

@@ -11,11 +11,12 @@
 
 use std::collections::VecDeque;
 
-use engine::{KvEngine, KvSnapshot};
+use engine::KvEngine;
 use kv::rows::{RegionRows, Walk};
 use types::Instant;
 
 use crate::{
+    background::{Background, Job, Priority},
     damage::{Cause, Damage, is_kv_damage},
     disk::codec::ApplyState,
     limits::{TRASH_DELETIONS_MAX, TRASH_KEPT, TRASH_ROOM_PART, TRASH_SLICE_BYTES},
@@ -25,6 +26,7 @@ use crate::{
 };
 
 parts! {
+    background: Background,
     damage: Damage,
     kv: dyn KvEngine,
     router: Router,
@@ -41,6 +43,7 @@ pub(crate) struct Trash {
     files: VecDeque<TrashFile>,
     /// The sum over `files`.
     files_bytes: u64,
+    next_slice: Instant,
 }
 
 struct TrashFile {
@@ -50,12 +53,13 @@ struct TrashFile {
     kept_until: Instant,
 }
 
-/// A copy that is under way.
+/// A copy that is under way. The data no longer changes, so it holds no engine snapshot between its slices.
 struct Copying {
     peer: RemovedPeer,
-    snapshot: Box<dyn KvSnapshot>,
     name: String,
     walk: Walk,
+    /// The least size that the region's estimate allows. A copy that cannot fit must not displace the older ones first.
+    least_bytes: u64,
     /// Zero until the file exists.
     size_bytes: u64,
 }
@@ -93,20 +97,27 @@ impl Trash {
             .map(|file| TrashFile { name: file.name, size_bytes: file.size_bytes, kept_until })
             .collect();
         let files_bytes = files.iter().map(|file| file.size_bytes).sum();
-        Ok(Trash { parts: Parts::of(shared), waiting: VecDeque::new(), copying: None, files, files_bytes })
+        Ok(Trash {
+            parts: Parts::of(shared),
+            waiting: VecDeque::new(),
+            copying: None,
+            files,
+            files_bytes,
+            next_slice: Instant::ZERO,
+        })
     }
 
     pub(crate) fn push(&mut self, peer: RemovedPeer) {
         self.waiting.push_back(peer);
     }
 
-    /// Returns whether a peer waits for its copy.
-    pub(crate) fn has_work(&self) -> bool {
-        self.copying.is_some() || !self.waiting.is_empty()
+    /// Returns the time of the next slice, if a peer waits for its copy.
+    pub(crate) fn deadline(&self) -> Option<Instant> {
+        (self.copying.is_some() || !self.waiting.is_empty()).then_some(self.next_slice)
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.files.is_empty() && !self.has_work()
+        self.files.is_empty() && self.deadline().is_none()
     }
 
     pub(crate) fn size_bytes(&self) -> u64 {
@@ -118,9 +129,16 @@ impl Trash {
     pub(crate) fn advance(&mut self, now: Instant, spare_bytes: u64) {
         let bytes_max = spare_bytes / TRASH_ROOM_PART;
         self.delete_oldest(now, bytes_max);
+        if now < self.next_slice {
+            return;
+        }
         let Some(mut copying) = self.copying.take().or_else(|| self.begin_next()) else { return };
         let region = copying.peer.region_id;
-        match copying.copy_slice(&*self.parts.kv, bytes_max) {
+        let progress = copying.copy_slice(&*self.parts.kv, bytes_max);
+        // The replacement of a corrupt replica may have to come to this store.
+        let priority = Priority::urgent_if(self.parts.damage.is_found());
+        self.next_slice = self.parts.background.charge(Job::Trash, priority, now);
+        match progress {
             Ok(Progress::Unfinished) => return self.copying = Some(copying),
             Ok(Progress::Empty) => {}
             Ok(Progress::Durable) => {
@@ -178,16 +196,12 @@ impl Trash {
 
     fn begin_next(&mut self) -> Option<Copying> {
         let peer = self.waiting.pop_front()?;
-        let snapshot = self.parts.kv.snapshot();
-        let state = ApplyState::read(peer.region_id, |key| snapshot.get(key));
+        let state = ApplyState::read(peer.region_id, |key| self.parts.kv.get(key));
+        let ApplyState { position, size, .. } =
+            self.parts.damage.or_damage(peer.region_id, "read an apply state", state)?.unwrap_or_default();
+        let least_bytes = if size.is_vague() { 0 } else { size.measured.size_bytes / 2 };
         // The index tells an operator which store has the newest copy.
-        let index = self
-            .parts
-            .damage
-            .or_damage(peer.region_id, "read an apply state", state)?
-            .unwrap_or_default()
-            .position
-            .index;
+        let index = position.index;
         let name = format!("{FILE_PREFIX}{}-{index}", peer.region_id);
         // A crash before the record leaves a file with the same name and content. The new one replaces it.
         if let Some(at) = self.files.iter().position(|file| file.name == name) {
@@ -195,7 +209,7 @@ impl Trash {
         }
         // Nothing has expired at time zero.
         let walk = RegionRows::new(peer.region_id, &peer.range).walk_live(kv::RegionTime::default());
-        Some(Copying { peer, snapshot, name, walk, size_bytes: 0 })
+        Some(Copying { peer, name, walk, size_bytes: 0, least_bytes })
     }
 
     fn forget(&mut self, at: usize) {
@@ -206,13 +220,13 @@ impl Trash {
 impl Copying {
     /// Copies the next pairs, unless the file would exceed `bytes_max`.
     fn copy_slice(&mut self, kv: &dyn KvEngine, bytes_max: u64) -> Result<Progress, NoCopy> {
-        let slice = self.walk.read(&*self.snapshot, TRASH_SLICE_BYTES)?;
+        let slice = self.walk.read(&*kv.bulk_snapshot(), TRASH_SLICE_BYTES)?;
         let has_file = self.size_bytes > 0;
         self.size_bytes += slice.size_bytes as u64;
         if self.size_bytes == 0 {
             return Ok(if self.walk.is_done() { Progress::Empty } else { Progress::Unfinished });
         }
-        if self.size_bytes > bytes_max {
+        if self.size_bytes.max(self.least_bytes) > bytes_max {
             return Err(NoCopy::NoRoom);
         }
         if !has_file {
