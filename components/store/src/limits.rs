@@ -128,6 +128,10 @@ pub(crate) const SLICE_LEDGER_PART: u64 = 64;
 /// The bytes of one transfer that may be under way, in chunks of the usual size.
 pub(crate) const SNAPSHOT_WINDOW_CHUNKS: usize = 8;
 
+/// The bytes of one staged file, in such chunks: 256 MiB. A compaction needs room for a whole file, and a larger number of files
+/// in level 0 would slow the writers.
+pub(crate) const SNAPSHOT_FILE_CHUNKS: usize = 512;
+
 /// The sender repeats a header or a chunk that is not answered in this time.
 pub(crate) const SNAPSHOT_RESEND_AFTER: Duration = Duration::from_secs(1);
 
@@ -149,7 +153,7 @@ pub(crate) const SNAPSHOT_PAUSE_MAX: Duration = Duration::from_secs(1);
 /// Snapshots sent, and snapshots received, at one time.
 pub(crate) const SNAPSHOTS_MAX: usize = 2;
 
-/// Received snapshots that may wait for apply. Nothing holds them back later, and each adds up to three files to level 0.
+/// Received snapshots that may wait for apply. Nothing holds them back later, and each adds some files to level 0.
 pub(crate) const SNAPSHOTS_WAITING_MAX: usize = 12;
 
 /// The number of received transfers that a store remembers, so that a header that arrives twice does not begin a second

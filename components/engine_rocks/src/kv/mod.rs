@@ -40,7 +40,7 @@ use self::{
     layers::Purpose,
     reclaim::Reclaimer,
     snapshot::{NoSnapshot, Snapshot},
-    staged::{Staging, folder_in, synced_paths},
+    staged::{Staging, folder_in, link_all, synced_paths},
     throttle::Throttle,
 };
 use crate::{
@@ -138,11 +138,15 @@ impl RocksKv {
 
     /// Adds the pairs of table files to the data, like [`KvEngine::ingest`]. The files may be staged files of another KV.
     pub fn ingest_files(&self, paths: Vec<PathBuf>) -> Result<()> {
+        self.add_files(paths, false)
+    }
+
+    fn add_files(&self, paths: Vec<PathBuf>, consumes: bool) -> Result<()> {
         if paths.is_empty() {
             return self.health.check();
         }
         let mut options = IngestExternalFileOptions::default();
-        options.set_move_files(false);
+        options.set_move_files(consumes);
         options.set_allow_global_seqno(true);
         options.set_snapshot_consistency(true);
         options.set_allow_blocking_flush(true);
@@ -249,7 +253,12 @@ impl KvEngine for RocksKv {
     }
 
     fn ingest(&self, names: &[String]) -> Result<()> {
-        self.ingest_files(synced_paths(&folder_in(self.database.files.path()), names)?)
+        let paths = synced_paths(&folder_in(self.database.files.path()), names)?;
+        // Apply waits for this call, and a copy of a large region would take seconds.
+        match link_all(&paths) {
+            Some(links) => self.add_files(links, true),
+            None => self.ingest_files(paths),
+        }
     }
 
     fn disk_bytes(&self) -> u64 {

@@ -201,6 +201,17 @@ pub(crate) fn synced_paths(folder: &Path, names: &[String]) -> Result<Vec<PathBu
     Ok(paths)
 }
 
+/// Gives each file a second name, which an ingestion may consume. `None`: the file system cannot.
+pub(crate) fn link_all(paths: &[PathBuf]) -> Option<Vec<PathBuf>> {
+    let links = Vec::from_iter(paths.iter().map(|path| path.with_extension(format!("link{UNFINISHED}"))));
+    if paths.iter().zip(&links).all(|(path, link)| fs::hard_link(path, link).is_ok()) {
+        return Some(links);
+    }
+    // A restart deletes those that stay.
+    links.iter().for_each(|link| drop(remove(link)));
+    None
+}
+
 fn path_in(folder: &Path, name: &str, ending: &str) -> PathBuf {
     folder.join(format!("{name}{ending}"))
 }

@@ -78,11 +78,16 @@ impl Walk {
 
     /// Returns copies of the next rows, up to the one with which the keys and values read reach `bytes_max`.
     pub fn read(&mut self, snapshot: &dyn KvSnapshot, bytes_max: usize) -> Result<Slice> {
-        let mut slice = Slice::default();
+        let (mut buffer, mut lens) = (Vec::new(), Vec::new());
         self.advance(snapshot, &mut Budget::of_stored_bytes(bytes_max), |key, value| {
-            slice.size_bytes += key.len() + value.len();
-            slice.pairs.push((Bytes::copy_from_slice(key), Bytes::copy_from_slice(value)));
+            buffer.extend_from_slice(key);
+            buffer.extend_from_slice(value);
+            lens.push((key.len(), value.len()));
         })?;
-        Ok(slice)
+        // The ledger does not count spare capacity.
+        buffer.shrink_to_fit();
+        let (size_bytes, mut rest) = (buffer.len(), Bytes::from(buffer));
+        let pairs = lens.into_iter().map(|(key, value)| (rest.split_to(key), rest.split_to(value))).collect();
+        Ok(Slice { pairs, size_bytes })
     }
 }

@@ -131,7 +131,11 @@ impl SnapshotWorker {
             SnapshotMail::Send(wanted) => self.queue.push(wanted),
             SnapshotMail::Awaited(regions) => self.queue.put_first(&regions),
             SnapshotMail::Header(from, header) => self.on_header(now, from, *header),
-            SnapshotMail::Chunk(from, chunk, _reservation) => self.on_chunk(now, from, chunk),
+            SnapshotMail::Chunk(from, chunk, _reservation) => {
+                self.on_chunk(now, from, chunk);
+                // The sender reads the next chunk while the others of this round are staged.
+                self.outbox.send(&*self.transport);
+            }
             SnapshotMail::Ack(from, ack) => self.on_ack(now, from, ack),
             SnapshotMail::Finished { files } => self.delete_files(&files),
             SnapshotMail::DiskFull(is_full) => self.is_disk_full = is_full,

@@ -2,12 +2,16 @@
 //! durable.
 
 use bytes::Bytes;
+use engine::KvEngine;
 use kv::rows::RegionRows;
 use types::{Instant, RegionId, RegionSize, StoreId};
 
 use super::{SnapshotWorker, install::WITH_PAIRS, queue};
 use crate::{
-    limits::{SNAPSHOT_STALL_MAX, SNAPSHOTS_MAX, SNAPSHOTS_REMEMBERED_MAX, SNAPSHOTS_WAITING_MAX},
+    limits::{
+        SNAPSHOT_CHUNK_BYTES, SNAPSHOT_FILE_CHUNKS, SNAPSHOT_STALL_MAX, SNAPSHOTS_MAX,
+        SNAPSHOTS_REMEMBERED_MAX, SNAPSHOTS_WAITING_MAX,
+    },
     mail::{OperationMail, ReceivedSnapshot, SnapshotStage},
     message::{SnapshotAck, SnapshotChunk, SnapshotHeader, SnapshotMessage, SnapshotStatus},
 };
@@ -15,7 +19,9 @@ use crate::{
 /// An incoming transfer.
 pub(super) struct Receiving {
     header: SnapshotHeader,
-    file: String,
+    /// The staged files. The last one is being written, and has this many bytes.
+    files: Vec<String>,
+    file_bytes: usize,
     next_chunk: u64,
     rows: RegionRows,
     /// The last key that has arrived.
@@ -47,6 +53,40 @@ impl Receiving {
         }
         Ok(size)
     }
+
+    /// Writes a chunk, and makes the snapshot durable with the last one.
+    fn stage(
+        &mut self,
+        kv: &dyn KvEngine,
+        chunk: &SnapshotChunk,
+        file_bytes_max: usize,
+    ) -> engine::Result<()> {
+        // Sessions lie far from the data. A file with both overlaps those of all other regions, and so has to be compacted.
+        let is_data =
+            |(key, _): &(Bytes, Bytes)| self.rows.find_kind(key).is_some_and(|it| it.size_bytes.is_some());
+        let is_before_data = self.size.key_count == 0 && !chunk.is_last;
+        let data_at = if is_before_data { chunk.pairs.iter().position(is_data) } else { None };
+        let (head, rest) = chunk.pairs.split_at(data_at.unwrap_or(0));
+        self.append(kv, head)?;
+        if !rest.is_empty() && self.file_bytes >= if data_at.is_some() { 1 } else { file_bytes_max } {
+            kv.stage_sync(self.file())?;
+            let stem = self.files[0].trim_end_matches(WITH_PAIRS);
+            self.files.push(format!("{stem}-{}{WITH_PAIRS}", self.files.len()));
+            self.file_bytes = 0;
+            kv.stage_create(self.file())?;
+        }
+        self.append(kv, rest)?;
+        if chunk.is_last { kv.stage_sync(self.file()) } else { Ok(()) }
+    }
+
+    fn append(&mut self, kv: &dyn KvEngine, pairs: &[(Bytes, Bytes)]) -> engine::Result<()> {
+        self.file_bytes += pairs.iter().map(|(key, value)| key.len() + value.len()).sum::<usize>();
+        if pairs.is_empty() { Ok(()) } else { kv.stage_append(self.file(), pairs) }
+    }
+
+    fn file(&self) -> &str {
+        self.files.last().expect("a transfer begins with a file")
+    }
 }
 
 impl SnapshotWorker {
@@ -77,7 +117,8 @@ impl SnapshotWorker {
         let receiving = Receiving {
             rows: RegionRows::new(header.region.id, &header.region.range),
             header,
-            file,
+            files: vec![file],
+            file_bytes: 0,
             next_chunk: 0,
             last_key: Bytes::new(),
             size: RegionSize::default(),
@@ -163,7 +204,8 @@ impl SnapshotWorker {
         if let Some((last_key, _)) = chunk.pairs.last() {
             receiving.last_key = Bytes::copy_from_slice(last_key);
         }
-        let file = receiving.file.clone();
+        let file_bytes_max = SNAPSHOT_FILE_CHUNKS * self.parts.ledger.slice_bytes(SNAPSHOT_CHUNK_BYTES);
+        let staged = receiving.stage(&*self.parts.kv, &chunk, file_bytes_max);
         receiving.next_chunk += 1;
         receiving.size += size;
         receiving.moved_at = now;
@@ -173,11 +215,6 @@ impl SnapshotWorker {
             .health
             .snapshot_bytes
             .fetch_add(chunk.size_bytes() as u64, std::sync::atomic::Ordering::Relaxed);
-        let staged = self
-            .parts
-            .kv
-            .stage_append(&file, &chunk.pairs)
-            .and_then(|()| if chunk.is_last { self.parts.kv.stage_sync(&file) } else { Ok(()) });
         if let Err(error) = staged {
             if !error.is_limit() {
                 // The engine refuses all writes from now on: a store that went on would acknowledge entries that it
@@ -199,8 +236,7 @@ impl SnapshotWorker {
         let Some(receiving) = self.receiving.remove(&key) else { return };
         metrics::counter!(telemetry::names::SNAPSHOTS_RECEIVED).increment(1);
         let region_id = receiving.header.region.id;
-        let Receiving { header, file, size, last_key, .. } = receiving;
-        let mut files = vec![file];
+        let Receiving { header, mut files, size, last_key, .. } = receiving;
         if last_key.is_empty() {
             self.delete_files(&std::mem::take(&mut files));
         }
@@ -213,7 +249,7 @@ impl SnapshotWorker {
     fn cancel(&mut self, key: (StoreId, u64)) {
         if let Some(receiving) = self.receiving.remove(&key) {
             metrics::counter!(telemetry::names::SNAPSHOTS_FAILED, "side" => "receiver").increment(1);
-            self.delete_files(&[receiving.file]);
+            self.delete_files(&receiving.files);
         }
     }
 

@@ -113,7 +113,7 @@ impl SnapshotWorker {
     }
 
     fn start(&mut self, now: Instant, wanted: &Wanted) {
-        let snapshot = self.parts.kv.snapshot();
+        let snapshot = self.parts.kv.bulk_snapshot();
         self.next_id += 1;
         match read_header(self.next_id, wanted, &*snapshot) {
             Ok(Some(header)) => {
@@ -233,6 +233,8 @@ impl SnapshotWorker {
                 self.last_served = *id;
                 metrics::counter!(telemetry::names::SNAPSHOT_SENT_BYTES).increment(bytes as u64);
                 self.send(to, SnapshotMessage::Chunk(chunk));
+                // The receiver stages this chunk while the next one is read.
+                self.outbox.send(&*self.transport);
                 true
             });
         }
