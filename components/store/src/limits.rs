@@ -350,6 +350,10 @@ pub(crate) const LOG_LAG_BYTES_MAX: u64 = 64 << 20;
 /// … and their greatest age: longer than the restart of a machine takes.
 pub(crate) const LOG_LAG_AGE: Duration = Duration::from_secs(600);
 
+/// Behind a snapshot a leader also keeps this many times the region's size. A peer that needs more takes data more slowly than
+/// clients write it.
+pub(crate) const CATCH_UP_LOG_FACTOR: u64 = 2;
+
 /// The log at which a peer in quarantine takes no more entries. It applies none, and so truncates none.
 pub(crate) const QUARANTINE_LOG_BYTES_MAX: u64 = 1 << 30;
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use engine::EndedPeer;
-use types::{PeerId, PeerIdentity, RegionId, RegionSize, StoreId, Term};
+use types::{Index, PeerId, PeerIdentity, RegionId, RegionSize, StoreId, Term};
 
 use crate::{
     ledger::Reservation,
@@ -12,6 +12,8 @@ use crate::{
 
 /// The events that take a snapshot on, in their order.
 pub(crate) enum SnapshotStage {
+    /// The transfer of the data at this index has begun.
+    Began(PeerId, Index),
     /// At the leader: the transfer to this peer has ended.
     Sent(PeerId, raft::SnapshotOutcome),
     /// At the receiver: all data is staged.

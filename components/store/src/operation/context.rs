@@ -45,6 +45,8 @@ pub(crate) trait Context: Replica + Members {
     fn offer_snapshot(&mut self, now: Instant, header: &SnapshotHeader);
     /// Keeps Raft from accepting the offered snapshot later.
     fn withdraw_snapshot(&mut self);
+    /// Keeps the log that a peer will need behind its snapshot.
+    fn keep_log_for(&mut self, to: PeerId, index: Index);
     fn report_snapshot(&mut self, now: Instant, to: PeerId, outcome: raft::SnapshotOutcome);
     /// Takes the descriptor that the applier has written.
     fn set_region(&mut self, region: Arc<Region>);

@@ -2,11 +2,13 @@
 //!
 //! A crash needs the entries whose effects are not flushed, so these always stay. A flushed entry goes as soon as every peer has
 //! it. Else each peer keeps a few for followers that are briefly behind, and a leader keeps more. Both have bounds of count,
-//! size and age, so that no log grows for ever. A peer that is further behind gets a snapshot.
+//! size and age, so that no log grows for ever. A peer that is further behind gets a snapshot, and the leader keeps the log behind
+//! that until the peer has caught up: a busy region would otherwise need one snapshot after the other.
 
 use std::collections::BTreeSet;
 
 use engine::LogWrite;
+use raft::Replication;
 use types::{Entry, Index, Instant, LogPosition, RegionId};
 
 use super::{
@@ -15,7 +17,10 @@ use super::{
 };
 use crate::{
     isolate::Isolator,
-    limits::{LOG_KEPT_AGE, LOG_KEPT_BYTES_MAX, LOG_LAG_AGE, LOG_LAG_BYTES_MAX, LOG_TRUNCATE_BYTES_MIN},
+    limits::{
+        CATCH_UP_LOG_FACTOR, LOG_KEPT_AGE, LOG_KEPT_BYTES_MAX, LOG_LAG_AGE, LOG_LAG_BYTES_MAX,
+        LOG_TRUNCATE_BYTES_MIN, PEER_DOWN_AFTER,
+    },
     replica::{Members, Replica, RoundOutput},
     shared::Shared,
 };
@@ -27,6 +32,8 @@ pub(crate) struct LogRoom {
     pub(crate) kept_bytes: u64,
     /// True if leaders may keep more.
     pub(crate) may_wait: bool,
+    /// True if they may keep the log behind a snapshot.
+    pub(crate) may_catch_up: bool,
 }
 
 impl Peer {
@@ -50,6 +57,8 @@ impl Peer {
         out: &mut RoundOutput,
     ) {
         let target = self.truncation_target(now, shared, flushed.index, room);
+        let target =
+            self.find_index_for_snapshots(now, target).filter(|_| room.may_catch_up).unwrap_or(target);
         if target > self.group.truncated().index && self.is_worth_a_write(shared, target) {
             self.truncate_to(shared, target, flushed, out);
         }
@@ -125,6 +134,31 @@ impl Peer {
         let empty = LogAge::default();
         let limit = self.log_age.as_deref().unwrap_or(&empty).find_limit(now, done, &bounds);
         limit.max(self.index_of_all()).min(done)
+    }
+
+    /// Returns the index below `target` behind which the receivers of snapshots need the log. Forgets those that have caught
+    /// up, are down, or fall ever further behind.
+    fn find_index_for_snapshots(&mut self, now: Instant, target: Index) -> Option<Index> {
+        let mut catching_up = std::mem::take(&mut self.hints.as_mut()?.catching_up);
+        let (status, bytes_max) = (
+            self.group.status(),
+            LOG_LAG_BYTES_MAX + CATCH_UP_LOG_FACTOR * self.view.read(|view| view.size.size_bytes),
+        );
+        catching_up.retain(|id, index| {
+            let Some(peer) = status.peers.iter().find(|peer| peer.id == *id) else { return false };
+            *index = peer.match_index.max(*index);
+            let is_behind = peer.replication != Replication::Replicate || *index < target;
+            let is_alive =
+                peer.replication == Replication::Snapshot || now.since(peer.heard_at) <= PEER_DOWN_AFTER;
+            is_behind && is_alive && self.log_bytes() - self.log_bytes_up_to(*index) <= bytes_max
+        });
+        let least = catching_up.values().copied().min().filter(|index| *index < target);
+        self.hints.as_mut()?.catching_up = catching_up;
+        least
+    }
+
+    pub(crate) fn keeps_log_for_snapshot(&self) -> bool {
+        self.hints.iter().any(|hints| !hints.catching_up.is_empty())
     }
 
     /// Returns whether a snapshot from here could not stand in for the log: the peer that lacks it may be the last correct replica.

@@ -78,6 +78,7 @@ impl LeasePeer for Peer {
                 && !hints.is_disputed
                 && hints.contacts.is_empty()
                 && hints.quarantined.is_empty()
+                && hints.catching_up.is_empty()
         });
     }
 }

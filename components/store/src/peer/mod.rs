@@ -108,6 +108,8 @@ struct Hints {
     /// The keys of the region, as the messages that created this peer named them; used until the peer has a descriptor.
     range: Option<KeyRange>,
     notes: Notes,
+    /// The peers that get a snapshot or catch up behind one, each with the index behind which it needs the log.
+    catching_up: BTreeMap<PeerId, Index>,
 }
 
 /// The pending requests of clients. Allocated with the first request; it stays until the peer sleeps.

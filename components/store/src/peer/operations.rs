@@ -65,7 +65,14 @@ impl Context for Peer {
         self.group.forget_parked_snapshots();
     }
 
+    fn keep_log_for(&mut self, to: PeerId, index: Index) {
+        self.hints.get_or_insert_default().catching_up.insert(to, index);
+    }
+
     fn report_snapshot(&mut self, now: Instant, to: PeerId, outcome: raft::SnapshotOutcome) {
+        if let (Some(hints), raft::SnapshotOutcome::Failed) = (&mut self.hints, outcome) {
+            hints.catching_up.remove(&to);
+        }
         self.group.report_snapshot(now, to, outcome);
     }
 

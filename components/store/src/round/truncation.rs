@@ -16,11 +16,17 @@ impl RaftWorker {
     pub(super) fn on_flushed(&mut self, now: Instant) {
         let with_log = std::mem::take(&mut self.with_log);
         let peers = with_log.iter().filter_map(|region_id| self.peers.get(region_id));
-        let log_bytes: u64 = peers.map(|peer| peer.log_bytes()).sum();
+        let (mut log_bytes, mut catch_up_bytes) = (0, 0);
+        for peer in peers {
+            *if peer.keeps_log_for_snapshot() { &mut catch_up_bytes } else { &mut log_bytes } +=
+                peer.log_bytes();
+        }
         let worker_count = self.shared.config.raft_worker_count as u64;
         let room = LogRoom {
             kept_bytes: LOG_STORE_KEPT_BYTES_MAX / worker_count / with_log.len().max(1) as u64,
             may_wait: self.space == Space::Ample && log_bytes <= LOG_STORE_LAG_BYTES_MAX / worker_count,
+            // A store sends few snapshots at a time, and one may need more than its worker's share.
+            may_catch_up: self.space == Space::Ample && catch_up_bytes <= LOG_STORE_LAG_BYTES_MAX,
         };
         for region_id in with_log {
             let Some(peer) = self.peers.get_mut(&region_id) else { continue };

@@ -89,6 +89,31 @@ fn a_snapshot_waits_for_the_compactions_of_its_receiver() {
 }
 
 #[test]
+fn one_snapshot_suffices_however_many_entries_follow_it() {
+    let mut cluster = Cluster::with_stores(3);
+    cluster.grow_to_three_voters();
+    cluster.cut(THIRD);
+    put_many(&mut cluster, FIRST);
+    cluster.sent.clear();
+    cluster.lose(|_, _, message| matches!(message, StoreMessage::Snapshot(SnapshotMessage::Chunk(_))));
+    cluster.heal(THIRD);
+    cluster.advance(Duration::from_secs(4));
+    assert_eq!(header_count(&cluster), 1);
+    put_many(&mut cluster, FIRST);
+    cluster.lose_nothing();
+    cluster.advance(Duration::from_secs(5));
+    assert_eq!((header_count(&cluster), cluster.commit_index(THIRD)), (1, cluster.commit_index(FIRST)));
+
+    put_many(&mut cluster, FIRST);
+    cluster.cut(THIRD);
+    put_many(&mut cluster, FIRST);
+    assert!(
+        cluster.truncated(FIRST, RegionId::FIRST) > cluster.last_index(THIRD),
+        "the usual bound holds again"
+    );
+}
+
+#[test]
 fn few_snapshots_wait_for_a_slow_apply() {
     let mut cluster = Cluster::with_stores(3);
     let regions = cluster.split_into(FIRST, 40);

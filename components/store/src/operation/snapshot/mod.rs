@@ -70,6 +70,7 @@ parts! {
 pub(super) fn step(host: &mut Host<'_, impl Peers>, now: Instant, region_id: RegionId, stage: SnapshotStage) {
     match stage {
         // Raft asks for the snapshot (`send_snapshot`), and the two snapshot workers transfer the data.
+        SnapshotStage::Began(to, index) => host.with_peer(region_id, |peer, _| peer.keep_log_for(to, index)),
         SnapshotStage::Sent(to, outcome) => {
             host.with_peer(region_id, |peer, _| peer.report_snapshot(now, to, outcome));
         }

@@ -124,6 +124,8 @@ impl SnapshotWorker {
                     "send snapshot"
                 );
                 self.send(wanted.to.store_id, SnapshotMessage::Header(Box::new(header.clone())));
+                let began = SnapshotStage::Began(wanted.to.id, header.position.index);
+                self.parts.router.send_operation(wanted.region_id, OperationMail::Snapshot(began));
                 let resend_at = now + SNAPSHOT_RESEND_AFTER;
                 let reservation = self.parts.ledger.empty(Account::SnapshotsSent);
                 let stage = SendStage::Offered;
