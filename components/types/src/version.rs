@@ -101,6 +101,8 @@ pub enum Feature {
     AutoRegionSize,
     /// Comparisons of replicas that do not check the files, and their time in a region's row of the scrub.
     RowComparisons,
+    /// The bytes of the snapshots under way in a store's report.
+    SnapshotProgress,
 }
 
 impl Feature {
@@ -150,6 +152,7 @@ impl Feature {
             | Feature::SnapshotSources
             | Feature::AutoRegionSize
             | Feature::RowComparisons
+            | Feature::SnapshotProgress
             | Feature::DisputeRows => ClusterVersion(4),
         }
     }

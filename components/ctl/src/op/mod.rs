@@ -91,6 +91,8 @@ pub(crate) struct Line {
     store: Option<u64>,
     state: &'static str,
     done_percent: u32,
+    copied_bytes: u64,
+    total_bytes: u64,
     /// Absent: not known.
     left_seconds: Option<u64>,
     age_seconds: u64,
@@ -167,7 +169,8 @@ pub(crate) fn progress_text(meter: &mut Meter, row: &OperationRow) -> String {
         true => format!("To see its replicas: sheaf region show {}", row.region_id),
         false => format!("To cancel it: sheaf op cancel {}", row.id),
     };
-    let what = format!("{}: {}", description(row), row.reason);
+    let copied = copied_text(row.copied_bytes, row.total_bytes).map(|text| format!(" ({text})"));
+    let what = format!("{}: {}{}", description(row), row.reason, copied.unwrap_or_default());
     meter.text(row.progress_percent.into(), Duration::from_millis(row.eta_millis), &what, &way_out)
 }
 
@@ -269,6 +272,7 @@ fn table(lines: &[Line]) -> Table {
         Left("WAITS FOR"),
         Wide("WHY"),
         Left("CAUSE"),
+        Right("COPIED"),
     ];
     let row = |line: &Line| {
         [
@@ -282,6 +286,7 @@ fn table(lines: &[Line]) -> Table {
             if line.state == "running" { &line.reason } else { "" }.into(),
             line.why.clone().map(Cell::from).into(),
             if ["running", "done"].contains(&line.state) { "" } else { &line.reason }.into(),
+            copied_text(line.copied_bytes, line.total_bytes).unwrap_or_default().into(),
         ]
     };
     Table::new(columns, lines.iter().map(row))
@@ -301,12 +306,18 @@ impl Line {
             store: (row.store_id != 0).then_some(row.store_id),
             state: state_of(row),
             done_percent: if row.state() == OperationState::Done { 100 } else { row.progress_percent },
+            copied_bytes: row.copied_bytes,
+            total_bytes: row.total_bytes,
             left_seconds: (row.eta_millis > 0).then_some(row.eta_millis / 1_000),
             age_seconds: units::now_millis().saturating_sub(row.created_at_millis) / 1_000,
             reason: row.reason.clone(),
             why: Some(input::escaped(&row.why)).filter(|why| !why.is_empty()),
         }
     }
+}
+
+fn copied_text(copied_bytes: u64, total_bytes: u64) -> Option<String> {
+    (total_bytes > 0).then(|| format!("{} of {}", units::size(copied_bytes), units::size(total_bytes)))
 }
 
 fn state_of(row: &OperationRow) -> &'static str {

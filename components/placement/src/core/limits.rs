@@ -294,6 +294,9 @@ pub const TRANSFER_DEADLINE: Duration = Duration::from_secs(10);
 /// An operation without any progress fails after this time.
 pub const OPERATION_STALLED_AFTER: Duration = Duration::from_secs(180);
 
+/// That of a large region gets a second for each this many bytes, in which the operations before it end.
+pub(crate) const STALL_BYTES_PER_SECOND: u64 = 2 << 20;
+
 /// An operation that has made no progress for this long fails if its region cannot spare a copy. A restart is shorter.
 pub const OBJECTION_WAIT: Duration = Duration::from_secs(15);
 

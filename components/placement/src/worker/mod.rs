@@ -23,7 +23,7 @@ use crate::core::{
     agent::{Agent, Effect, LocalRegion, Locals, Requests, SplitKeysAnswer},
     api::{
         Error, Responder, SplitRequest, Timestamp,
-        protocol::{Caller, Message, OrphanPeer, RegionGoal, Request, Response},
+        protocol::{Arrival, Caller, Message, OrphanPeer, RegionGoal, Request, Response},
         request::{
             AllocateTimestamps, Answer, Call, LeaderAnswer, LeaderCall, PlacementRequest, RelayedChange,
             ReportWait,
@@ -498,6 +498,11 @@ impl Locals for Here {
 
     fn damaged_peers(&self) -> Vec<DamagedPeer> {
         self.0.damaged_peers()
+    }
+
+    fn arrivals(&self) -> Vec<Arrival> {
+        let arriving = self.0.arriving_snapshots().into_iter();
+        arriving.map(|(region_id, received_bytes)| Arrival { region_id, received_bytes }).collect()
     }
 
     fn region_room(&self) -> usize {

@@ -430,6 +430,12 @@ impl Store {
         self.inner.health.snapshot_bytes.load(std::sync::atomic::Ordering::Relaxed)
     }
 
+    /// Returns the regions whose snapshots this store is receiving, each with the bytes so far.
+    #[must_use]
+    pub fn arriving_snapshots(&self) -> Vec<(RegionId, u64)> {
+        self.inner.health.arriving.lock().clone()
+    }
+
     /// Returns the number of regions whose log here was found to differ from their leader's since the store has
     /// started.
     #[must_use]

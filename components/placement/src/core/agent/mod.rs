@@ -28,8 +28,8 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use actor::Now;
 use types::{
-    ClusterSettings, ClusterVersion, DamagedPeer, DigestCommand, Instant, LeaderReport, PeerId, PeerIdentity,
-    Region, RegionId, Split, StoreId, StoreLoad, StoreRecord, Term, WallTime,
+    ClusterSettings, ClusterVersion, DamagedPeer, DigestCommand, Feature, Instant, LeaderReport, PeerId,
+    PeerIdentity, Region, RegionId, Split, StoreId, StoreLoad, StoreRecord, Term, WallTime,
 };
 
 use self::{
@@ -40,10 +40,12 @@ pub(crate) use self::{split_state::SplitKeysAnswer, traffic::Requests};
 use super::{
     api::{
         ClusterStatus, Error, may_lead,
-        protocol::{Caller, Message, OrphanPeer, RegionGoal, ReportAnswer, Request, Response, StoreReport},
+        protocol::{
+            Arrival, Caller, Message, OrphanPeer, RegionGoal, ReportAnswer, Request, Response, StoreReport,
+        },
         request::RelayedChange,
     },
-    limits::{CACHE_ROUTES_MAX, ORPHAN_INTERVAL, REPORT_REGIONS_MAX},
+    limits::{ORPHAN_INTERVAL, REPORT_REGIONS_MAX},
     state::{directory::first_page, identity::Identity, ids::IdBlock},
 };
 
@@ -67,6 +69,10 @@ pub(crate) trait Locals: Send {
     }
 
     fn damaged_peers(&self) -> Vec<DamagedPeer> {
+        Vec::new()
+    }
+
+    fn arrivals(&self) -> Vec<Arrival> {
         Vec::new()
     }
 
@@ -354,6 +360,9 @@ impl Agent {
             }
         }
         report.unreachable.clone_from(&self.unreachable);
+        if self.settings.cluster_version.has(Feature::SnapshotProgress) {
+            report.arrivals = self.locals.arrivals();
+        }
         report.damaged_peers = self.locals.damaged_peers();
         report.damaged_peers.truncate(REPORT_REGIONS_MAX);
         let (to, request_id) = (self.find_placement_leader(), self.new_request_id());

@@ -149,6 +149,9 @@ pub struct OperationStatus {
     pub state: OperationState,
     /// The part of the peers' change that is done.
     pub progress_percent: u32,
+    /// The bytes that the new replicas of a running move have received, and an estimate of all that they need.
+    pub copied_bytes: u64,
+    pub total_bytes: u64,
     /// The time that the operation may still take, estimated from its progress. `None`: it has made no progress yet.
     pub eta: Option<Duration>,
     /// The event that the operation waits for, or the reason for its end, in words.

@@ -167,6 +167,8 @@ impl Operation {
             operation: self.clone(),
             state: OperationState::Running,
             progress_percent,
+            copied_bytes: 0,
+            total_bytes: 0,
             eta: is_under_way.then(|| self.age(now) * (100 - progress_percent) / progress_percent),
             reason: region.map(|region| self.stage(region, seen).to_owned()).unwrap_or_default(),
         }

@@ -72,6 +72,14 @@ pub(crate) struct StoreReport {
     /// All that the store knows, as far as there is room.
     pub damaged_peers: Vec<DamagedPeer>,
     pub digests: Vec<Digest>,
+    pub arrivals: Vec<Arrival>,
+}
+
+/// A snapshot that a store is receiving.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Arrival {
+    pub region_id: RegionId,
+    pub received_bytes: u64,
 }
 
 /// The requests that a store answers in a second.

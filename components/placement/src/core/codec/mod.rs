@@ -15,7 +15,7 @@ use types::{RegionId, StoreId, StoreRecord};
 
 use super::api::{
     self, ScatterRequest, Timestamp,
-    protocol::{Message, OrphanPeer, ReportAnswer, Request, Response, StoreReport, Traffic},
+    protocol::{Arrival, Message, OrphanPeer, ReportAnswer, Request, Response, StoreReport, Traffic},
     request::{
         AllocateIds, AllocateTimestamps, CancelOperation, ChangeSettings, FinalizeUpgrade, GetAllStores,
         GetRestores, GetStore, LeaderAnswer, LeaderCall, ListOperations, MoveSafePoints, PinRegions,
@@ -55,8 +55,9 @@ proto::messages! {
     StoreReport => wire::StoreReport {
         record as store if has_id, number, follows, is_full, has_more, load as stats, leads, leads_no_longer,
         siblings, orphan_peers, used_regions as used_region_ids, traffic, damaged_peers, digests,
-        unreachable as unreachable_store_ids,
+        unreachable as unreachable_store_ids, arrivals,
     }
+    Arrival => wire::Arrival { region_id, received_bytes }
     Traffic => wire::Traffic { regions, other_rate }
     VerifyRegion => wire::VerifyRegion { region_id, since as since_millis }
     Verification => wire::Verification { since as since_millis, verdict, text }

@@ -145,6 +145,8 @@ impl From<OperationStatus> for wire::OperationRow {
             created_at_millis: created.0,
             deadline_at_millis: deadline.0,
             progress_percent: status.progress_percent,
+            copied_bytes: status.copied_bytes,
+            total_bytes: status.total_bytes,
             eta_millis: status.eta.into_wire(),
             author,
             why,
@@ -210,6 +212,8 @@ impl TryFrom<wire::OperationRow> for OperationStatus {
             operation,
             state,
             progress_percent: row.progress_percent,
+            copied_bytes: row.copied_bytes,
+            total_bytes: row.total_bytes,
             eta: Field::from_wire(row.eta_millis, "OperationRow", "eta_millis")?,
             reason: row.reason,
         })

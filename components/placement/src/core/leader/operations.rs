@@ -21,7 +21,7 @@ use crate::core::{
     },
     limits::{
         COPY_BYTES_PER_SECOND_MIN, GOAL_REPEAT_INTERVAL, OPERATION_DEADLINE, OPERATION_STALLED_AFTER,
-        TRANSFER_DEADLINE, operations_running_max,
+        STALL_BYTES_PER_SECOND, TRANSFER_DEADLINE, operations_running_max,
     },
     scheduler::{Change, plan, voters_of},
     state::rows::Row,
@@ -272,7 +272,10 @@ fn how_ended(
     }
     // The next leader may be damaged or behind, and its repair waits for the end of this operation.
     let is_handing_over = matches!(&operation.goal, Goal::PeersAndLeader(peers, _) if *peers == region.peers);
-    let stalled_after = if is_handing_over { TRANSFER_DEADLINE } else { OPERATION_STALLED_AFTER };
+    // A large region waits for its turn behind others of its size, and then has more log to catch up on.
+    let size_bytes = reported.size(region.id).unwrap_or_default().size_bytes;
+    let patience = OPERATION_STALLED_AFTER.max(Duration::from_secs(size_bytes / STALL_BYTES_PER_SECOND));
+    let stalled_after = if is_handing_over { TRANSFER_DEADLINE } else { patience };
     let reason = if operation.is_overtaken(region) {
         "another request has changed the region's replicas".to_owned()
     } else if let Some(id) = silent {

@@ -51,6 +51,7 @@ impl Serving {
             self.timers.schedule_soon(self.cluster.now);
         }
         self.cluster.reported.link_reports.set(from, report.unreachable);
+        self.cluster.take_arrivals(from, &report.arrivals);
         self.scrubber().take_findings(from, report.damaged_peers, &report.digests);
         metrics::counter!(names::PLACEMENT_REPORTS).increment(report.leads.len() as u64);
         if report.is_full {

@@ -43,6 +43,8 @@ pub(crate) struct OwnHealth {
     pub(crate) syncs: Mutex<Waits>,
     pub(crate) snapshot_lanes: Mutex<BTreeMap<StoreId, SnapshotLanes>>,
     pub(crate) snapshot_bytes: AtomicU64,
+    /// The bytes that have arrived of each snapshot under way.
+    pub(crate) arriving: Mutex<Vec<(RegionId, u64)>>,
     /// The times of the first and the last question for a timestamp that has failed since the last answer.
     failed_questions: Mutex<Option<(Instant, Instant)>>,
     /// The time of placement's last answer to a report, and the time for which such answers have kept coming in this run.
@@ -139,6 +141,7 @@ impl OwnHealth {
             snapshot_lanes: Mutex::default(),
             failed_questions: Mutex::default(),
             snapshot_bytes: AtomicU64::new(0),
+            arriving: Mutex::default(),
             placement_contact: Mutex::default(),
             condition: Mutex::default(),
         }

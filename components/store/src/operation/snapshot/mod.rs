@@ -163,6 +163,7 @@ impl Worker for SnapshotWorker {
             self.on_mail(now, mail);
         }
         self.expire(now);
+        *self.parts.health.arriving.lock() = self.receiving.values().map(Receiving::progress).collect();
         self.resend(now);
         self.start_queued(now);
         self.pump(now);

@@ -36,6 +36,10 @@ impl Receiving {
         self.moved_at + SNAPSHOT_STALL_MAX
     }
 
+    pub(super) fn progress(&self) -> (RegionId, u64) {
+        (self.header.region.id, self.size.size_bytes)
+    }
+
     /// Checks that the keys ascend and belong to the region, and returns the size that the rows add to it. Other keys
     /// would replace data of other regions, or of the store itself.
     fn check_rows(&self, pairs: &[(Bytes, Bytes)]) -> Result<RegionSize, &'static str> {

@@ -59,11 +59,12 @@ impl Cluster {
     /// Returns the last operation of one region or, without a region, all operations in order of id.
     pub(crate) fn list_operations(&self, region_id: Option<RegionId>) -> Vec<OperationStatus> {
         if let Some(id) = region_id {
-            let running = self.operations.find_by_region(id).map(|operation| self.status_of(operation));
+            let running =
+                self.operations.find_by_region(id).map(|operation| self.status_with_bytes(operation));
             let ended = || self.operations.ended().rfind(|it| it.operation.region_id == id).cloned();
             return running.or_else(ended).into_iter().collect();
         }
-        let running = self.operations.running().map(|operation| self.status_of(operation));
+        let running = self.operations.running().map(|operation| self.status_with_bytes(operation));
         let mut all: Vec<_> = self.operations.ended().cloned().chain(running).collect();
         all.sort_unstable_by_key(|status| status.operation.id);
         all

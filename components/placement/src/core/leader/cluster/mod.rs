@@ -11,6 +11,7 @@ pub(super) mod goals;
 mod load;
 mod merges;
 mod moves;
+mod progress;
 mod region_size;
 pub(super) mod reported;
 pub(super) mod retire;

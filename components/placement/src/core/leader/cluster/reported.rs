@@ -54,6 +54,8 @@ pub(crate) struct ReportedState {
     pub(crate) usage_since: Instant,
     /// By operation id.
     steps: BTreeMap<u64, Step>,
+    /// The bytes that each store has received for a running operation.
+    pub(super) copied: BTreeMap<u64, BTreeMap<StoreId, u64>>,
     /// Changes of peers that ended before their goal. The regions' leaders may still be at work on them.
     stopped: BTreeMap<RegionId, (u64, Instant)>,
     /// The running operations whose comparison has found no difference.
@@ -261,6 +263,7 @@ impl ReportedState {
         let Operation { id, region_id, goal, .. } = &status.operation;
         self.steps.remove(id);
         self.cleared_moves.remove(id);
+        self.copied.remove(id);
         if status.state != OperationState::Done && !goal.peers().is_empty() {
             self.stopped.insert(*region_id, (*id, now.monotonic));
         }
