@@ -103,6 +103,8 @@ pub enum Feature {
     RowComparisons,
     /// The bytes of the snapshots under way in a store's report.
     SnapshotProgress,
+    /// Answers that wait for a store heartbeat, rare heartbeats between unrelated stores, and the hash of the address book in a report.
+    QuietHeartbeats,
 }
 
 impl Feature {
@@ -153,6 +155,7 @@ impl Feature {
             | Feature::AutoRegionSize
             | Feature::RowComparisons
             | Feature::SnapshotProgress
+            | Feature::QuietHeartbeats
             | Feature::DisputeRows => ClusterVersion(4),
         }
     }

@@ -45,6 +45,7 @@ use super::{
         },
         request::RelayedChange,
     },
+    codec::hash_book,
     limits::{ORPHAN_INTERVAL, REPORT_REGIONS_MAX},
     state::{directory::first_page, identity::Identity, ids::IdBlock},
 };
@@ -130,6 +131,7 @@ pub(crate) struct Agent {
     settings: ClusterSettings,
     /// The address book.
     stores: BTreeMap<StoreId, StoreRecord>,
+    book_hash: u64,
     /// The stores that this one suspects to be down.
     suspected: Vec<StoreId>,
     unreachable: Vec<StoreId>,
@@ -172,6 +174,7 @@ impl Agent {
             heard_at: WallTime(0),
             settings,
             record,
+            book_hash: hash_book(stores.values()),
             stores,
             pending_calls: BTreeMap::new(),
             reports: Reports::default(),
@@ -363,6 +366,9 @@ impl Agent {
         if self.settings.cluster_version.has(Feature::SnapshotProgress) {
             report.arrivals = self.locals.arrivals();
         }
+        if self.settings.cluster_version.has(Feature::QuietHeartbeats) {
+            report.book_hash = self.book_hash;
+        }
         report.damaged_peers = self.locals.damaged_peers();
         report.damaged_peers.truncate(REPORT_REGIONS_MAX);
         let (to, request_id) = (self.find_placement_leader(), self.new_request_id());
@@ -427,7 +433,7 @@ impl Agent {
     fn take_stores(&mut self, stores: Vec<StoreRecord>) {
         let stores: BTreeMap<_, _> = stores.into_iter().map(|record| (record.id, record)).collect();
         if stores.contains_key(&self.record.id) && stores != self.stores {
-            self.stores = stores;
+            (self.book_hash, self.stores) = (hash_book(stores.values()), stores);
             self.effects.push(Effect::Stores(self.stores.values().cloned().collect()));
         }
     }

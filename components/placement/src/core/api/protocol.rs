@@ -73,6 +73,8 @@ pub(crate) struct StoreReport {
     pub damaged_peers: Vec<DamagedPeer>,
     pub digests: Vec<Digest>,
     pub arrivals: Vec<Arrival>,
+    /// A hash of the store's address book, or zero.
+    pub book_hash: u64,
 }
 
 /// A snapshot that a store is receiving.

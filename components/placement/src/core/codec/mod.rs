@@ -55,7 +55,7 @@ proto::messages! {
     StoreReport => wire::StoreReport {
         record as store if has_id, number, follows, is_full, has_more, load as stats, leads, leads_no_longer,
         siblings, orphan_peers, used_regions as used_region_ids, traffic, damaged_peers, digests,
-        unreachable as unreachable_store_ids, arrivals,
+        unreachable as unreachable_store_ids, arrivals, book_hash,
     }
     Arrival => wire::Arrival { region_id, received_bytes }
     Traffic => wire::Traffic { regions, other_rate }
@@ -66,6 +66,12 @@ proto::messages! {
         placement_term, number, is_full_wanted, goals, destroys, absorbed as absorbed_region_ids, wanted,
         stores if have_ids, settings, orders,
     }
+}
+
+/// Returns a hash of an address book. With it, the answers to all reports grow with the number of stores, and not with its square.
+pub(crate) fn hash_book<'a>(stores: impl Iterator<Item = &'a StoreRecord>) -> u64 {
+    let rows = stores.map(|record| wire::StoreRow::from(record.clone()).encode_to_vec());
+    rows.fold(1, |hash, row| xxhash_rust::xxh3::xxh3_64_with_seed(&row, hash))
 }
 
 /// Converts between an answer and its message. The message is the answer's own, or is named with its one field, or is empty.

@@ -200,6 +200,8 @@ pub(super) fn full_report() -> StoreReport {
     let spreads = [Spread::Unknown, Spread::Middle("m".into()), Spread::OneKey("".into()), Spread::Ascending];
     let (region_id, peer_id) = (RegionId(7), PeerId(8));
     StoreReport {
+        arrivals: vec![Arrival { region_id: RegionId(7), received_bytes: 9 }],
+        book_hash: 5,
         traffic: Some(Traffic {
             regions: spreads
                 .map(|spread| BusyRegion { region_id, read_rate: 1, write_rate: 2, spread })

@@ -14,6 +14,7 @@ use crate::core::{
         protocol::{OrphanPeer, ReportAnswer, StoreReport},
         request::{LeaderCall, RegisterStore},
     },
+    codec::hash_book,
     limits::MESSAGE_KEY_BYTES_MAX,
     state::directory::{Offer, key_bytes},
 };
@@ -42,7 +43,7 @@ impl Serving {
         match sequence {
             Sequence::Next => {}
             // Later reports have brought its changes. Of the answer only the address book is new.
-            Sequence::Late => return Ok(self.acknowledgement(from, report.number)),
+            Sequence::Late => return Ok(self.acknowledgement(from, report.number, report.book_hash)),
             Sequence::Gap => return Ok(ReportAnswer { number: report.number, ..self.news(true) }),
         }
         if let Some(traffic) = report.traffic
@@ -99,12 +100,21 @@ impl Serving {
         let destroys = report.orphan_peers.iter().filter_map(|orphan| self.find_removal(orphan)).collect();
         let absorbed = report.orphan_peers.iter().filter(|orphan| self.is_absorbed(orphan));
         let absorbed = absorbed.map(|orphan| orphan.region_id).collect();
-        Ok(ReportAnswer { goals, destroys, absorbed, wanted, ..self.acknowledgement(from, report.number) })
+        Ok(ReportAnswer {
+            goals,
+            destroys,
+            absorbed,
+            wanted,
+            ..self.acknowledgement(from, report.number, report.book_hash)
+        })
     }
 
-    fn acknowledgement(&self, to: StoreId, number: u64) -> ReportAnswer {
+    fn acknowledgement(&self, to: StoreId, number: u64, book_hash: u64) -> ReportAnswer {
         let is_full_wanted = self.cluster.reported.stores.get(&to).is_some_and(|store| store.is_full_wanted);
-        ReportAnswer { number, ..self.news(is_full_wanted) }
+        let has_book =
+            book_hash == *self.book_hash.get_or_init(|| hash_book(self.cluster.registry.members()));
+        let news = if has_book { self.news_without_book(is_full_wanted) } else { self.news(is_full_wanted) };
+        ReportAnswer { number, ..news }
     }
 
     /// Returns the descriptor that proves the removal of a peer: it is newer than the peer's own and does not name the peer.
@@ -154,10 +164,14 @@ impl Serving {
 
     /// Returns the message that every store receives unasked.
     fn news(&self, is_full_wanted: bool) -> ReportAnswer {
+        let stores = self.cluster.registry.members().cloned().collect();
+        ReportAnswer { stores, ..self.news_without_book(is_full_wanted) }
+    }
+
+    fn news_without_book(&self, is_full_wanted: bool) -> ReportAnswer {
         ReportAnswer {
             placement_term: self.outbox.term,
             is_full_wanted,
-            stores: self.cluster.registry.members().cloned().collect(),
             settings: Some(self.cluster.settings.clone()),
             ..ReportAnswer::default()
         }

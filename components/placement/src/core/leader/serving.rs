@@ -4,7 +4,10 @@
 //! whether they were read or committed, so a new leader builds the state that the last one had. Only the directory takes
 //! its rows together.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::{
+    cell::OnceCell,
+    collections::{BTreeMap, VecDeque},
+};
 
 use actor::Now;
 use bytes::Bytes;
@@ -77,6 +80,8 @@ pub(super) struct Serving {
     pub(super) awaited: Vec<Awaited>,
     pub(super) waits: Waits,
     pub(super) timers: Timers,
+    /// The hash of the address book, once a report has needed it.
+    pub(super) book_hash: OnceCell<u64>,
 }
 
 /// The observations of one leadership. They stay while the rows are read again.
@@ -153,6 +158,7 @@ impl Serving {
             awaited: Vec::new(),
             waits: Waits::default(),
             timers: Timers::new(now),
+            book_hash: OnceCell::new(),
         };
         rows.into_iter().for_each(|row| serving.apply(row));
         let group = local_regions.iter().find(|region| region.id == RegionId::PLACEMENT);
@@ -192,7 +198,10 @@ impl Serving {
             Row::Operation(_, Some(status)) => self.cluster.operations.insert(status),
             Row::Operation(id, None) => self.cluster.operations.forget(id),
             Row::Region(..) => unreachable!("the directory takes its rows together: they have to tile"),
-            Row::Store(record) => self.cluster.registry.insert(record),
+            Row::Store(record) => {
+                self.book_hash.take();
+                self.cluster.registry.insert(record);
+            }
             Row::Bound(bound_ms) => self.timestamps.tso.set_bound(bound_ms),
             Row::Verified(region_id, row) if row == Verified::default() => {
                 _ = self.cluster.verified.remove(&region_id)

@@ -91,3 +91,17 @@ fn of_two_processes_with_one_data_directory_one_counts() {
     bench.now.monotonic += STORE_LIVE_WITHIN;
     assert!(is_taken(&mut bench, &run(6, 14, "c:1"), 1));
 }
+
+#[test]
+fn only_a_store_with_another_address_book_gets_one() {
+    let (mut bench, mut group) = begun();
+    let book = bench.report(&mut group, &record(1_000), 1, &[first(2)]).unwrap().stores;
+    let book_hash = crate::core::codec::hash_book(book.iter());
+    for (number, count) in [(2, 0), (3, 2)] {
+        let report = StoreReport { record: record(1_000), number, book_hash, ..StoreReport::default() };
+        let id = bench.send(1_000, Request::Report(Box::new(report)));
+        bench.settle(&mut group);
+        assert_eq!(bench.report_answer(id).stores.len(), count);
+        bench.register(&mut group, "new:1", 1).unwrap();
+    }
+}
