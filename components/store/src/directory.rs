@@ -6,7 +6,7 @@ use std::{
 };
 
 use parking_lot::RwLock;
-use types::{KeyRange, RangeMap, Region, RegionId};
+use types::{KeyRange, RangeMap, Region, RegionId, StoreId};
 
 /// The region directory of a store.
 #[derive(Default)]
@@ -18,6 +18,8 @@ pub(crate) struct RegionDirectory {
 struct Ranges {
     /// The descriptors that peer, view and applier share: a sleeping region should cost little.
     held: RangeMap<Region>,
+    /// The number of those regions that have a peer on each store.
+    shared_counts: BTreeMap<StoreId, usize>,
     /// Keys that a snapshot is about to give to a region: few at any time.
     reserved: BTreeMap<RegionId, KeyRange>,
     /// Regions whose range or peer here is changed by a lifecycle record that has not taken effect yet. A region takes
@@ -29,6 +31,11 @@ impl RegionDirectory {
     /// Returns the region that covers `key`.
     pub(crate) fn find(&self, key: &[u8]) -> Option<RegionId> {
         self.ranges.read().held.find(key).map(|region| region.id)
+    }
+
+    /// Returns whether one of the regions has a peer on another store.
+    pub(crate) fn shares_with(&self, store: StoreId) -> bool {
+        self.ranges.read().shared_counts.get(&store).is_some_and(|count| *count > 0)
     }
 
     /// Begins a lifecycle change of a region. Returns `false` while another one concerns it.
@@ -53,7 +60,7 @@ impl RegionDirectory {
             return;
         }
         let mut ranges = self.ranges.write();
-        ranges.held.remove(region.id);
+        ranges.remove(region.id);
         ranges.insert(region);
     }
 
@@ -61,15 +68,15 @@ impl RegionDirectory {
     pub(crate) fn set_all<'a>(&self, regions: impl Iterator<Item = &'a Arc<Region>> + Clone) {
         let mut ranges = self.ranges.write();
         let with_keys = regions.filter(|region| region.id != RegionId::PLACEMENT);
-        with_keys.clone().for_each(|region| drop(ranges.held.remove(region.id)));
+        with_keys.clone().for_each(|region| ranges.remove(region.id));
         with_keys.for_each(|region| ranges.insert(region));
     }
 
     /// Gives the keys of a source to its target at once, so that no snapshot finds them free.
     pub(crate) fn absorb(&self, target: &Arc<Region>, source_id: RegionId) {
         let mut ranges = self.ranges.write();
-        ranges.held.remove(source_id);
-        ranges.held.remove(target.id);
+        ranges.remove(source_id);
+        ranges.remove(target.id);
         ranges.insert(target);
     }
 
@@ -115,7 +122,7 @@ impl RegionDirectory {
     pub(crate) fn remove(&self, id: RegionId) {
         let mut ranges = self.ranges.write();
         ranges.reserved.remove(&id);
-        ranges.held.remove(id);
+        ranges.remove(id);
     }
 }
 
@@ -145,7 +152,14 @@ impl Ranges {
         if let Some(other) = self.find_overlap(&region.range, region.id) {
             panic!("regions {} and {other} both hold keys of {:?} on this store", region.id, region.range);
         }
+        region.peers.iter().for_each(|peer| *self.shared_counts.entry(peer.store_id).or_default() += 1);
         self.held.insert(Arc::clone(region));
+    }
+
+    fn remove(&mut self, id: RegionId) {
+        for peer in self.held.remove(id).iter().flat_map(|region| &region.peers) {
+            self.shared_counts.entry(peer.store_id).and_modify(|count| *count -= 1);
+        }
     }
 }
 

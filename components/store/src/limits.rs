@@ -171,6 +171,19 @@ pub(crate) const SUSPECT_AFTER: Duration = Duration::from_millis(600);
 /// while all its regions sleep and it suspects no other store; store heartbeats are then most of its work.
 pub(crate) const STORE_HEARTBEAT_INTERVAL_MAX: Duration = Duration::from_millis(200);
 
+/// The least time between two heartbeats of stores that share no region. They leave with the next of the usual ones ...
+pub(crate) const RARE_HEARTBEAT_INTERVAL: Duration = Duration::from_millis(900);
+
+/// ... and the silence after which such a store is suspected. A confirmation may take two intervals.
+pub(crate) const RARE_SUSPECT_AFTER: Duration = Duration::from_secs(3);
+
+/// The longest time, with the round trip, for which an idle store holds an answer back for its next heartbeat. It still arrives
+/// before the lease of the request before it ends.
+pub(crate) const ANSWER_HELD_MAX: Duration = Duration::from_millis(175);
+
+/// The number of other stores from which a busy store does so too. With fewer, the margin of the leases is worth more.
+pub(crate) const MANY_STORES: usize = 6;
+
 /// Store heartbeats in a row after which a suspected store counts as live again. The number doubles each time that the store is
 /// suspected …
 pub(crate) const STORE_HEARTBEATS_TO_TRUST_MIN: u32 = 2;
@@ -213,6 +226,9 @@ pub(crate) const PROBE_INTERVAL: Duration = Duration::from_millis(500);
 
 /// ... and that time while all regions sleep and every probe is acknowledged.
 pub(crate) const PROBE_INTERVAL_AT_REST: Duration = Duration::from_secs(5);
+
+/// That time between stores that share no region. Their heartbeats speed up until the probe is acknowledged.
+pub(crate) const PROBE_INTERVAL_RARE: Duration = Duration::from_secs(15);
 
 /// The time in which the shortest round trip stands for a link. Waits for the processor make only some of them longer.
 pub(crate) const ROUND_TRIP_WINDOW: Duration = Duration::from_secs(3);

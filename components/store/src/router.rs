@@ -111,8 +111,8 @@ impl Router {
 
     pub(crate) fn send_support(&self, from: StoreId, message: SupportMessage) {
         match message {
-            SupportMessage::Answer { request, epoch } => {
-                self.liveness.send(LivenessMail::Support { from, request, epoch })
+            SupportMessage::Answer { request, epoch, held_micros } => {
+                self.liveness.send_or_run(1, LivenessMail::Support { from, request, epoch, held_micros })
             }
             SupportMessage::Release(step, followers) => {
                 for (at, followers) in Router::by_worker(self.raft.len(), followers, |it| it.region_id) {

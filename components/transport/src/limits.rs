@@ -45,7 +45,7 @@ pub(crate) const PING_TIMEOUT: Duration = Duration::from_secs(2);
 pub(crate) const HELLO_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The time without a message after which a run of a store counts as ended. A running store sends a store heartbeat at
-/// least every 200 ms.
+/// least once a second.
 pub(crate) const RUN_SILENT_AFTER: Duration = Duration::from_secs(3);
 
 /// The time without a message after which operators are told that a store's messages do not arrive. It is several times the

@@ -204,7 +204,7 @@ impl Store {
                 // `take_in` has refused it.
                 StoreMessage::Raft(_) => {}
                 StoreMessage::Heartbeat(heartbeat) => {
-                    router.liveness.send(LivenessMail::Heartbeat { from, heartbeat })
+                    router.liveness.send_or_run(1, LivenessMail::Heartbeat { from, heartbeat })
                 }
                 StoreMessage::Snapshot(SnapshotMessage::Chunk(chunk)) => self.take_chunk(from, chunk),
                 StoreMessage::Snapshot(SnapshotMessage::Header(header)) => {

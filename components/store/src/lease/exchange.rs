@@ -67,7 +67,7 @@ impl SupportExchange {
             SupportEpoch::new(self.run, self.epoch_count)
         };
         let epoch = if is_live { given.renew(now, request.run, next_epoch) } else { None };
-        Some(SupportMessage::Answer { request, epoch })
+        Some(SupportMessage::Answer { request, epoch, held_micros: 0 })
     }
 
     /// Takes a store's answer in place of its `last` one. Returns false if the answer is ignored.

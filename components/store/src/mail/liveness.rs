@@ -13,7 +13,7 @@ pub(crate) enum LivenessMail {
     /// From another store.
     Heartbeat { from: StoreId, heartbeat: StoreHeartbeat },
     /// Another store's answer to a request for support.
-    Support { from: StoreId, request: SupportRequest, epoch: Option<SupportEpoch> },
+    Support { from: StoreId, request: SupportRequest, epoch: Option<SupportEpoch>, held_micros: u32 },
     /// From another store, behind its other messages of that lane.
     Probe { from: StoreId, probe: Probe },
     /// The transport could not deliver.

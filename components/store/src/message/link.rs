@@ -53,4 +53,6 @@ pub struct LinkReport {
     pub outage_count: u16,
     /// True if the sender is out of disk space, and drops the entries of all regions but the placement group.
     pub refuses_entries: bool,
+    /// True if the sender shares no region with the receiver, and can do with rare heartbeats.
+    pub may_slow: bool,
 }

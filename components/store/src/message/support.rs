@@ -19,8 +19,9 @@ pub struct SupportRequest {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SupportMessage {
-    /// The answer to a store heartbeat. Without an epoch, the sender gives no support.
-    Answer { request: SupportRequest, epoch: Option<SupportEpoch> },
+    /// The answer to a store heartbeat. Without an epoch, the sender gives no support. It has waited for `held_micros`,
+    /// to leave with a heartbeat.
+    Answer { request: SupportRequest, epoch: Option<SupportEpoch>, held_micros: u32 },
     /// One step of the release of these followers.
     Release(ReleaseStep, Vec<Follower>),
 }

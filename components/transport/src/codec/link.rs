@@ -24,6 +24,7 @@ pub(super) fn encode_report(report: LinkReport) -> Option<wire::LinkReport> {
         round_trip_micros: report.round_trip_micros,
         outage_count: report.outage_count.into(),
         refuses_entries: report.refuses_entries,
+        may_slow: report.may_slow,
     })
 }
 
@@ -35,6 +36,7 @@ pub(super) fn decode_report(report: wire::LinkReport) -> LinkReport {
         round_trip_micros: report.round_trip_micros,
         outage_count: u16::try_from(report.outage_count).unwrap_or(u16::MAX),
         refuses_entries: report.refuses_entries,
+        may_slow: report.may_slow,
     }
 }
 
@@ -54,6 +56,7 @@ mod tests {
             round_trip_micros: 3,
             outage_count: 4,
             refuses_entries: true,
+            may_slow: true,
         };
         let probe = Probe { lane: Lane::Snapshot, incarnation: Incarnation(5), sent_at: Instant(6) };
         for message in [

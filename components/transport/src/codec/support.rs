@@ -19,9 +19,10 @@ pub(super) fn size_of(message: &SupportMessage) -> usize {
 
 pub(super) fn encode(message: SupportMessage) -> Body {
     match message {
-        SupportMessage::Answer { request, epoch } => Body::SupportAnswer(wire::SupportAnswer {
+        SupportMessage::Answer { request, epoch, held_micros } => Body::SupportAnswer(wire::SupportAnswer {
             request: Some(encode_request(request)),
             epoch: encode_epoch(epoch),
+            held_micros,
         }),
         SupportMessage::Release(step, followers) => {
             let encode = |it: Follower| wire::Follower {
@@ -41,7 +42,11 @@ pub(super) fn encode(message: SupportMessage) -> Body {
 
 pub(super) fn decode_answer(answer: wire::SupportAnswer) -> Result<StoreMessage> {
     let request = decode_request(required(answer.request, "SupportAnswer", "request")?);
-    Ok(StoreMessage::Support(SupportMessage::Answer { request, epoch: decode_epoch(answer.epoch) }))
+    Ok(StoreMessage::Support(SupportMessage::Answer {
+        request,
+        epoch: decode_epoch(answer.epoch),
+        held_micros: answer.held_micros,
+    }))
 }
 
 pub(super) fn decode_release(step: ReleaseStep, list: wire::Followers) -> Result<StoreMessage> {
@@ -83,7 +88,11 @@ mod tests {
     fn every_message_comes_back_as_it_was() {
         let request = SupportRequest { run: 1, sent_at: Instant(2) };
         let follower = Follower { region_id: RegionId(3), peer_id: PeerId(4), term: Term(5) };
-        let answers = [0, 6].map(|number| SupportMessage::Answer { request, epoch: decode_epoch(number) });
+        let answers = [0, 6].map(|number| SupportMessage::Answer {
+            request,
+            epoch: decode_epoch(number),
+            held_micros: 7,
+        });
         let steps = [ReleaseStep::Asked, ReleaseStep::Granted, ReleaseStep::Acknowledged];
         let releases = steps.map(|step| SupportMessage::Release(step, vec![follower]));
         for message in answers.into_iter().chain(releases).map(StoreMessage::Support) {

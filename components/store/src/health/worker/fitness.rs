@@ -87,7 +87,8 @@ impl Liveness {
 
         let live = || self.stores.values().filter(|store| store.is_live());
         let fitness = &mut self.fitness;
-        let are_links_stuck = of_most(live().map(|store| store.link.is_stuck()));
+        let are_links_stuck =
+            of_most(live().filter(|store| store.is_related).map(|store| store.link.is_stuck()));
         fitness.stuck = fitness.threads.judge(now).and(Reason::LinksStuck, are_links_stuck);
         let mut waits = self.parts.health.syncs.lock();
         waits.add_read(fitness.threads.read_age());
@@ -110,7 +111,13 @@ impl Liveness {
         if 2 * (live_count + 1) <= self.stores.len() + 1 {
             self.stores.values_mut().for_each(|store| store.is_excused |= !store.is_live());
         }
-        let count = of_most(self.stores.values().map(|store| store.link.reported.outage_count));
+        // Rare heartbeats show no short outage.
+        let count = of_most(
+            self.stores
+                .values()
+                .filter(|store| store.is_related)
+                .map(|store| store.link.reported.outage_count),
+        );
         let before = std::mem::replace(&mut self.fitness.outage_count, count);
         // The first outage is free: it may be a restart without a signal.
         self.fitness.failures.add(now, count.saturating_sub(before.max(1)));

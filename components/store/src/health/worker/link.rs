@@ -13,7 +13,7 @@ use crate::{
     },
     limits::{
         BACKLOG_MIN, CONGESTION_DELAY_MIN, LANE_STUCK_AFTER, LANE_STUCK_FOR, PROBE_INTERVAL,
-        PROBE_INTERVAL_AT_REST, ROUND_TRIP_WINDOW,
+        ROUND_TRIP_WINDOW,
     },
     message::{Lane, LinkReport, Probe},
 };
@@ -52,10 +52,15 @@ struct Outgoing {
 }
 
 impl Link {
-    /// Returns the probes that are due.
-    pub(super) fn probe(&mut self, now: Instant, own: Incarnation, is_at_rest: bool) -> Option<[Probe; 2]> {
-        let is_quiet = is_at_rest && self.lanes.iter().all(|lane| lane.waits_since.is_none());
-        if now.since(self.probed_at) < if is_quiet { PROBE_INTERVAL_AT_REST } else { PROBE_INTERVAL } {
+    /// Returns whether both lanes work, and every probe is acknowledged.
+    pub(super) fn is_proven(&self) -> bool {
+        self.lanes.iter().all(|lane| lane.waits_since.is_none() && lane.stuck_at.is_none())
+    }
+
+    /// Returns the probes that are due. `interval` is the time from one that was acknowledged to the next.
+    pub(super) fn probe(&mut self, now: Instant, own: Incarnation, interval: Duration) -> Option<[Probe; 2]> {
+        let is_acknowledged = self.lanes.iter().all(|lane| lane.waits_since.is_none());
+        if now.since(self.probed_at) < if is_acknowledged { interval } else { PROBE_INTERVAL } {
             return None;
         }
         self.probed_at = now;
@@ -207,7 +212,7 @@ mod tests {
                 moved += u64::from(second == 'm');
                 sender.on_report(now, receiver.report(now, RUN));
                 sender.judge(now, StoreId(2), |_| moved);
-                let probes = sender.probe(now, RUN, false).into_iter().flatten();
+                let probes = sender.probe(now, RUN, PROBE_INTERVAL).into_iter().flatten();
                 probes
                     .filter(|it| second == 'y' || it.lane != Lane::Append)
                     .for_each(|it| receiver.on_probe(it));

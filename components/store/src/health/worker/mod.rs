@@ -3,6 +3,7 @@
 mod clock;
 mod fitness;
 mod link;
+mod pace;
 mod pair;
 mod pause;
 mod progress;
@@ -15,33 +16,40 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use actor::{Now, Worker};
 use engine::{LogBatch, StoreIdent};
 use telemetry::names;
-use types::{Feature, Instant, StoreId};
+use types::{Feature, Instant, RegionId, StoreId};
 
 use self::{clock::WallClock, fitness::Fitness, pair::OtherStore, pulse::Pulse};
 use crate::{
     config::Config,
     damage::Damage,
+    directory::RegionDirectory,
     disk::version::ActiveVersion,
     health::state::{
         own::{self, OwnHealth, StoreCondition},
         witness::Witnesses,
     },
     lease::SupportExchange,
-    limits::{DIGEST_INTERVAL, STORE_HEARTBEAT_INTERVAL_MAX, WEDGED_AFTER},
+    limits::{
+        ANSWER_HELD_MAX, DIGEST_INTERVAL, MANY_STORES, PROBE_INTERVAL, PROBE_INTERVAL_AT_REST,
+        PROBE_INTERVAL_RARE, STORE_HEARTBEAT_INTERVAL_MAX, WEDGED_AFTER,
+    },
     mail::{LivenessMail, LogTask, RaftMail, Unreachable},
     message::{Lane, LinkReport, SleepDigest, SleepMessage, StoreHeartbeat, StoreMessage},
     outbox::Outbox,
     ports::Transport,
     router::Router,
     shared::{Shared, parts},
+    view::Views,
 };
 
 parts! {
     config: Config,
     damage: Damage,
+    directory: RegionDirectory,
     health: OwnHealth,
     router: Router,
     version: ActiveVersion,
+    views: Views,
     witnesses: Witnesses,
 }
 
@@ -84,11 +92,12 @@ impl Liveness {
             }
             // The transport reconnects first. Only a refusal shows that no process is there.
             LivenessMail::Unreachable { how: Unreachable::Broken, .. } => {}
-            LivenessMail::Support { from, request, epoch } => {
+            LivenessMail::Support { from, request, epoch, held_micros } => {
                 if let Some(store) = self.stores.get_mut(&from)
                     && self.support.on_answer(now, from, request, epoch, &mut store.received_support)
                 {
-                    store.link.on_round_trip(now, now.since(request.sent_at));
+                    let held = Duration::from_micros(held_micros.into());
+                    store.link.on_round_trip(now, now.since(request.sent_at + held));
                     self.tell(now, from);
                 }
             }
@@ -136,6 +145,8 @@ impl Liveness {
     }
 
     fn on_heartbeat(&mut self, now: Instant, from: StoreId, heartbeat: StoreHeartbeat) {
+        let may_hold = (self.is_at_rest() || self.stores.len() >= MANY_STORES)
+            && self.parts.version.get().has(Feature::QuietHeartbeats);
         let Some(store) = self.stores.get_mut(&from).filter(|store| store.is_member) else { return };
         metrics::counter!(names::STORE_HEARTBEATS_RECEIVED).increment(1);
         let (was_suspected, is_news) = (store.is_suspected(), store.is_news(&heartbeat));
@@ -151,14 +162,24 @@ impl Liveness {
         if was_suspected && store.is_live() {
             tracing::info!(name: telemetry::EVENT, store = from.0, "store {from} is back");
         }
+        let given_before = store.given_support.epoch();
         if is_news
             && let Some(answer) =
                 self.support.answer(now, heartbeat.support_request, store.is_live(), &mut store.given_support)
         {
-            // The raft workers know the epoch before a leader can name it.
-            self.tell(now, from);
-            // With the next own heartbeat, the answer would leave a gap between two leases.
-            self.transport.send(from, Lane::Liveness, vec![StoreMessage::Support(answer)]);
+            let is_renewal = given_before.is_some() && store.given_support.deadline().is_none();
+            let delay = store.link.round_trip().map(|time| time + self.next_heartbeat.since(now));
+            // No lease rests on the support of an unrelated store.
+            if is_renewal
+                && (store.pace.is_rare() || (may_hold && delay.is_some_and(|it| it <= ANSWER_HELD_MAX)))
+            {
+                store.held_answer = Some((answer, now));
+            } else {
+                store.held_answer = None;
+                // The raft workers know the epoch before a leader can name it.
+                self.tell(now, from);
+                self.transport.send(from, Lane::Liveness, vec![StoreMessage::Support(answer)]);
+            }
         }
         self.tell(now, from);
     }
@@ -205,11 +226,21 @@ impl Liveness {
         outbox.send(&*self.transport);
     }
 
+    /// Notes the stores whose failure must be noticed at once. Placement and every other store watch each other.
+    fn find_related_stores(&mut self) {
+        let needs_all = self.parts.views.find(RegionId::PLACEMENT).is_some()
+            || !self.parts.version.get().has(Feature::QuietHeartbeats);
+        for (id, store) in &mut self.stores {
+            store.is_related = needs_all || self.parts.directory.shares_with(*id);
+        }
+    }
+
     fn send_heartbeats(&mut self, now: Now) {
         let (wall, now) = (now.wall, now.monotonic);
         let own = self.ident.incarnation;
         let mut outbox = Outbox::default();
-        let (is_wedged, is_at_rest) = (self.is_wedged(now), self.is_at_rest());
+        let is_wedged = self.is_wedged(now);
+        let probe_interval = if self.is_at_rest() { PROBE_INTERVAL_AT_REST } else { PROBE_INTERVAL };
         let has_probes = self.parts.version.get().has(Feature::Probes);
         let refuses_entries = self.fitness.space.is_refusal_reported(self.parts.version.get());
         let (witnesses, support_request) =
@@ -219,11 +250,21 @@ impl Liveness {
             self.parts.router.log_writer.send(LogTask { batch, ..LogTask::default() });
         }
         for (id, store) in self.stores.iter_mut().filter(|(_, store)| !is_wedged && store.is_member) {
+            let interval = if store.is_related { probe_interval } else { PROBE_INTERVAL_RARE };
+            if has_probes && store.is_connected(now) {
+                for probe in store.link.probe(now, own, interval).into_iter().flatten() {
+                    outbox.push(*id, probe.lane, StoreMessage::Probe(probe));
+                }
+            }
+            if !store.is_heartbeat_due(now, !self.fitness.unfitness.is_fit()) {
+                continue;
+            }
             let heartbeat = store.next_heartbeat(own, wall, self.fitness.unfitness);
             let link = LinkReport {
                 round_trip_micros: self.fitness.links.mean_micros,
                 outage_count: store.outages.count(now),
                 refuses_entries,
+                may_slow: store.pace.offers(),
                 ..store.link.report(now, heartbeat.heard_incarnation)
             };
             outbox.push(
@@ -239,10 +280,8 @@ impl Liveness {
                     ..heartbeat
                 }),
             );
-            if has_probes && store.is_connected(now) {
-                for probe in store.link.probe(now, own, is_at_rest).into_iter().flatten() {
-                    outbox.push(*id, probe.lane, StoreMessage::Probe(probe));
-                }
+            if let Some(answer) = store.take_held_answer(now) {
+                outbox.push(*id, Lane::Liveness, StoreMessage::Support(answer));
             }
             metrics::counter!(names::STORE_HEARTBEATS_SENT).increment(1);
             if store.next_digest <= now {
@@ -332,6 +371,7 @@ impl Liveness {
         }
         // 2. Send the heartbeats.
         self.next_heartbeat = now + interval;
+        self.find_related_stores();
         self.send_heartbeats(clocks);
         self.publish(now);
         // 3. Judge silence.

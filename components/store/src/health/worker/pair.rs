@@ -9,7 +9,7 @@ use std::time::Duration;
 use actor::Now;
 use types::{Incarnation, Instant, WallTime};
 
-use super::{clock::HeardClock, link::Link, pause::Failures};
+use super::{clock::HeardClock, link::Link, pace::Pace, pause::Failures};
 use crate::{
     health::state::{
         fitness::{Reason, Unfitness},
@@ -18,7 +18,7 @@ use crate::{
     },
     lease::GivenSupport,
     limits::{STORE_HEARTBEATS_TO_TRUST_MAX, STORE_HEARTBEATS_TO_TRUST_MIN, SUSPECT_AFTER, TRUSTED_AFTER},
-    message::{StoreHeartbeat, SupportEpoch, sleep::SleepDigest},
+    message::{StoreHeartbeat, SupportEpoch, SupportMessage, sleep::SleepDigest},
 };
 
 /// The other side of a pair of stores.
@@ -53,6 +53,11 @@ pub(super) struct OtherStore {
     /// False once it has left the cluster. It stays here until its support is withdrawn.
     pub(super) is_member: bool,
     pub(super) link: Link,
+    pub(super) pace: Pace,
+    /// False if this store's regions do not depend on it.
+    pub(super) is_related: bool,
+    /// The answer to its last request for support, if that waits for the next heartbeat, and the time of the request's arrival.
+    pub(super) held_answer: Option<(SupportMessage, Instant)>,
     /// The times that it has dropped out and come back.
     pub(super) outages: Failures,
     /// True if its present silence is no failure: it has said that it stops, or this store is the one that is cut off.
@@ -94,10 +99,27 @@ impl OtherStore {
             received_support: (Instant::ZERO, None),
             is_member: true,
             link: Link::default(),
+            pace: Pace::default(),
+            is_related: true,
+            held_answer: None,
             outages: Failures::default(),
             is_excused: true,
             unfitness: Unfitness::default(),
         }
+    }
+
+    /// Returns whether it gets a heartbeat in this round. All get one while this store `has_news`.
+    pub(super) fn is_heartbeat_due(&mut self, now: Instant, has_news: bool) -> bool {
+        let offers = !self.is_related && !has_news && self.is_connected(now) && self.link.is_proven();
+        self.pace.is_due(now, offers, self.sent_number + 1, self.confirmed_number)
+    }
+
+    pub(super) fn take_held_answer(&mut self, now: Instant) -> Option<SupportMessage> {
+        let (SupportMessage::Answer { request, epoch, .. }, since) = self.held_answer.take()? else {
+            return None;
+        };
+        let held_micros = u32::try_from(now.since(since).as_micros()).unwrap_or(u32::MAX);
+        Some(SupportMessage::Answer { request, epoch, held_micros })
     }
 
     /// Returns the next heartbeat to it.
@@ -133,6 +155,7 @@ impl OtherStore {
         self.heard_incarnation = heartbeat.incarnation;
         self.heard_number = heartbeat.number;
         self.heard_at = now;
+        self.pace.on_heartbeat(now, heartbeat.link.may_slow);
         self.forgiven = Duration::ZERO;
         self.state = match self.state {
             Trust::Unknown => Trust::Live { since: now },
@@ -172,6 +195,7 @@ impl OtherStore {
         }
         self.state = Trust::Suspected { heartbeats: 0 };
         self.given_support.stop();
+        self.held_answer = None;
         self.received_support.1 = None;
     }
 
@@ -185,7 +209,8 @@ impl OtherStore {
     }
 
     fn is_confirming(&self, now: Instant) -> bool {
-        self.confirmed_number > 0 && now.since(self.confirmed_at) <= SUSPECT_AFTER + self.forgiven
+        self.confirmed_number > 0
+            && now.since(self.confirmed_at) <= self.pace.silence_max(self.confirmed_at) + self.forgiven
     }
 
     pub(super) fn is_suspected(&self) -> bool {
@@ -193,7 +218,7 @@ impl OtherStore {
     }
 
     pub(super) fn is_silent(&self, now: Instant) -> bool {
-        now.since(self.heard_at) > SUSPECT_AFTER + self.forgiven
+        now.since(self.heard_at) > self.pace.silence_max(self.heard_at) + self.forgiven
     }
 
     /// Excuses a part of the silence: this store itself was stalled. The sum is bounded, so that a dead store is found

@@ -1,6 +1,7 @@
 //! Support between stores. A forgotten fortification gives a stale read, and a forgotten release a region without a leader.
 
 mod leases;
+mod pace;
 mod releases;
 mod rest;
 mod retries;
