@@ -42,6 +42,8 @@ const TABLE_BYTES: u64 = 64 << 20;
 const TABLE_BYTES_MIN: u64 = 1 << 20;
 /// The number of table files that fit on a small device. So a compaction needs a fifth of it at most.
 const TABLES_PER_DEVICE: u64 = 128;
+/// The files in level 0 that begin a compaction. It rewrites the whole next level, so it should bring about as many bytes.
+pub(crate) const LEVEL0_FILES: u8 = 8;
 /// The most table files in one compaction behind the first level.
 const COMPACTION_TABLES_MAX: u64 = 25;
 
@@ -174,8 +176,7 @@ impl Options {
             self.compaction_thread_count,
             "avoid_flush_during_shutdown=true;memtable_max_range_deletions=200;bottommost_file_compaction_delay=3600",
         )?;
-        // A compaction of level 0 rewrites the whole next level, so it should bring about as many bytes.
-        options.set_level_zero_file_num_compaction_trigger(8);
+        options.set_level_zero_file_num_compaction_trigger(LEVEL0_FILES.into());
         options.set_max_bytes_for_level_base(self.base_level_bytes());
         // The throttle slows writes long before RocksDB does. Each snapshot that is under way then adds three small files.
         options.set_level_zero_slowdown_writes_trigger(96);

@@ -13,14 +13,19 @@ use std::{fs, path::PathBuf};
 use rocksdb::properties;
 
 use super::Effort;
-use crate::{files, folder, kv::Database, rocks::Db};
+use crate::{files, folder, kv::Database, options::LEVEL0_FILES, rocks::Db};
 
 /// The shares of garbage in all files at which compactions begin to move values, and at which they take a full round.
-const GARBAGE_SHARES: (f64, f64) = (0.12, 0.3);
+const GARBAGE_SHARES: (f64, f64) = (0.1, 0.22);
 const GARBAGE_BYTES_MIN: u64 = 1 << 20;
 /// A round rewrites all keys, and takes files of this many times their size, or of this many tables. A longer one would keep
 /// level 0 waiting, and a shorter one would not keep up with it.
 const KEYS_FACTOR: u64 = 12;
+/// A round frees no file before it ends, so it takes at most this part of all files.
+const ROUND_PART: u64 = 8;
+/// RocksDB learns that a value is garbage only when both writes of its key meet in a compaction. So while values are being
+/// replaced, level 0 is merged when its values reach this part of all files.
+const LEVEL0_PART: u64 = 24;
 /// Each flush writes a blob file, however small. They are merged from this number on, beyond what the data's size explains.
 const SMALL_FILES_MAX: u64 = 1_000;
 
@@ -37,6 +42,9 @@ struct Sizes {
 pub(super) struct Collector {
     file_bytes: u64,
     compaction_bytes_max: u64,
+    memtable_bytes: u64,
+    /// The number of files in level 0 that begin a compaction.
+    level0_count: u64,
     /// The share of the blob files, from the oldest on, whose values compactions move.
     cutoff: f64,
     /// True if compactions begin for these files alone.
@@ -56,6 +64,8 @@ impl Collector {
         Collector {
             file_bytes: options.table_bytes,
             compaction_bytes_max: options.compaction_bytes_max(),
+            memtable_bytes: options.kv_memtable_bytes as u64,
+            level0_count: LEVEL0_FILES.into(),
             cutoff: 0.0,
             is_forced: false,
         }
@@ -92,7 +102,21 @@ impl Collector {
             db.want_options(&options);
             (self.cutoff, self.is_forced) = (cutoff, is_forced);
         }
+        let level0_count = self.count_level0(sizes);
+        if level0_count != std::mem::replace(&mut self.level0_count, level0_count) {
+            db.want_options(&[("level0_file_num_compaction_trigger", &level0_count.to_string())]);
+        }
         collection
+    }
+
+    /// Returns the number of flushes that wait for a compaction. Fewer than usual pay only where the keys are cheap to rewrite.
+    fn count_level0(&self, sizes: Sizes) -> u64 {
+        let all_bytes = sizes.table_bytes + sizes.blob_bytes;
+        let is_replacing = sizes.garbage_bytes >= GARBAGE_BYTES_MIN.max(all_bytes / LEVEL0_PART);
+        if !is_replacing || sizes.table_bytes > all_bytes / ROUND_PART {
+            return LEVEL0_FILES.into();
+        }
+        (all_bytes / LEVEL0_PART / self.memtable_bytes).clamp(2, LEVEL0_FILES.into())
     }
 
     /// Returns the oldest files, as far as they fit into half of `room_bytes`, if the garbage calls for a full round.
@@ -113,8 +137,8 @@ impl Collector {
         let (all_bytes, (least, most)) = (sizes.table_bytes + sizes.blob_bytes, GARBAGE_SHARES);
         let full_share = match effort {
             Effort::Usual => most,
-            Effort::Idle | Effort::Urgent => most / 4.0,
-            Effort::All => most / 16.0,
+            Effort::Idle | Effort::Urgent => most / 3.0,
+            Effort::All => most / 12.0,
         };
         let has_garbage = sizes.garbage_bytes >= GARBAGE_BYTES_MIN;
         let share = if has_garbage { sizes.garbage_bytes as f64 / all_bytes as f64 } else { 0.0 };
@@ -129,9 +153,8 @@ impl Collector {
     /// Returns the number of files that one round takes, from their lengths in the order of their age. Their values are on the
     /// device twice until the round ends.
     fn count_files(&self, sizes: Sizes, need: f64, lens: &[u64], free_bytes: u64) -> usize {
-        let third_bytes = (sizes.table_bytes + sizes.blob_bytes) / 3;
-        let wanted_bytes =
-            need * third_bytes.min(KEYS_FACTOR * sizes.table_bytes.max(self.file_bytes)) as f64;
+        let part_bytes = (sizes.table_bytes + sizes.blob_bytes) / ROUND_PART;
+        let wanted_bytes = need * part_bytes.min(KEYS_FACTOR * sizes.table_bytes.max(self.file_bytes)) as f64;
         let room_bytes = free_bytes.saturating_sub(sizes.table_bytes.min(self.compaction_bytes_max)) / 2;
         let mut taken_bytes = 0;
         let count = lens
@@ -193,7 +216,7 @@ mod tests {
         };
         assert_eq!(
             [count(1, 1, 999), count(1, 20, 99_999), count(1, 4_000, 99_999), count(1_000, 4_000, 99_999)],
-            [1, 7, 13, 188]
+            [1, 3, 13, 188]
         );
         assert_eq!([count(1, 40, 300), count(1, 40, 100)], [2, 0]);
         let (lens, sizes) =
@@ -203,6 +226,16 @@ mod tests {
             16,
             "the next 16 have two large ones"
         );
+    }
+
+    #[test]
+    fn level_0_is_merged_early_only_while_it_hides_much_garbage() {
+        let collector = Collector::new(&crate::Options::default());
+        let count = |[table_bytes, blob_bytes, garbage_bytes]: [u64; 3]| {
+            collector.count_level0(Sizes { table_bytes, blob_bytes, garbage_bytes, blob_count: 0 })
+        };
+        let mebibytes = [[90, 3_000, 400], [90, 3_000, 0], [3_000, 3_000, 900], [900, 30_000, 4_000]];
+        assert_eq!(mebibytes.map(|sizes| count(sizes.map(|size| size * MIB))), [2, 8, 8, 8]);
     }
 
     #[test]
@@ -217,7 +250,7 @@ mod tests {
             };
             (100.0 * collector.need(sizes, effort)).round()
         };
-        assert_eq!([10, 21, 40].map(|garbage| percent(0, garbage, 2, Effort::Usual)), [0.0, 50.0, 100.0]);
+        assert_eq!([10, 16, 22].map(|garbage| percent(0, garbage, 2, Effort::Usual)), [0.0, 50.0, 100.0]);
         assert_eq!([percent(1, 10, 2, Effort::Idle), percent(1, 0, 2_000, Effort::Usual)], [100.0; 2]);
         assert_eq!([percent(900, 40, 2, Effort::Usual), percent(1, 5, 2, Effort::Idle)], [0.0; 2]);
     }
