@@ -10,7 +10,7 @@
 
 use std::{collections::BTreeSet, mem::take};
 
-use types::StoreState;
+use types::{ClusterVersion, Digest, Index, StoreState};
 
 use super::*;
 use crate::core::{
@@ -55,6 +55,7 @@ struct Store {
     is_silent: bool,
     /// The regions that it leads, and has not reported as they are.
     changed: BTreeSet<RegionId>,
+    digests: Vec<Digest>,
 }
 
 struct Led {
@@ -186,6 +187,7 @@ impl Fleet {
         });
         let traffic =
             self.second.is_multiple_of(2).then(|| Traffic { regions: busy.collect(), other_rate: 2_000 });
+        let region_split_bytes = self.split_bytes();
         let store = self.stores.get_mut(&id).unwrap();
         let changed = std::iter::from_fn(|| store.changed.pop_first())
             .take(REPORT_REGIONS_MAX)
@@ -200,7 +202,15 @@ impl Fleet {
         });
         let (leads, follows) = (leads.collect(), store.report_count);
         store.report_count += 1;
-        let load = StoreLoad { capacity_bytes: 1 << 41, available_bytes: 1 << 40, ..StoreLoad::default() };
+        let split_growth =
+            RegionSize { size_bytes: region_split_bytes - RegionSize::AUTO_MIN.size_bytes, key_count: 0 };
+        let load = StoreLoad {
+            capacity_bytes: 1 << 41,
+            available_bytes: 1 << 40,
+            region_split_bytes,
+            split_growth,
+            ..StoreLoad::default()
+        };
         let (record, has_more) = (store.record.clone(), !store.changed.is_empty());
         let report = StoreReport {
             record,
@@ -211,12 +221,14 @@ impl Fleet {
             load,
             leads,
             traffic,
+            digests: take(&mut store.digests),
             ..StoreReport::default()
         };
         self.bench.send(id.0, Request::Report(Box::new(report)));
     }
 
     fn reach(&mut self, RegionGoal { region_id, epoch, goal, .. }: RegionGoal) {
+        assert_eq!(goal.absorbs(), None, "no regions are small enough to merge");
         let Led { region, leader, size_bytes, .. } = &self.regions[&region_id];
         let (mut region, size_bytes, led_by) =
             (region.clone(), *size_bytes, goal.leader().unwrap_or(*leader));
@@ -252,14 +264,68 @@ impl Fleet {
         self.put(left, leader, size_bytes);
     }
 
+    fn hash(&mut self, region_id: RegionId, began: WallTime) {
+        for PeerIdentity { id: peer_id, store_id, .. } in self.regions[&region_id].region.peers.clone() {
+            let (index, own_since) = (Index(9), Digest::ALWAYS);
+            let digest = Digest { region_id, peer_id, began, index, hash: 0, own_since, copied_from: None };
+            self.stores.get_mut(&store_id).unwrap().digests.push(digest);
+        }
+    }
+
+    fn settings(&mut self) -> &mut ClusterSettings {
+        let Phase::Serving(serving) = &mut self.bench.placement_leader.phase else {
+            panic!("it has no rows")
+        };
+        &mut serving.cluster.settings
+    }
+
+    fn split_bytes(&mut self) -> u64 {
+        self.settings().auto_region_bytes.max(RegionSize::AUTO_MIN.size_bytes)
+    }
+
+    /// Activates the latest version, and lets regions merge after seconds without use.
+    fn upgrade(&mut self) {
+        let settings = self.settings();
+        (settings.cluster_version, settings.merge_after) = (ClusterVersion::LATEST, Duration::from_secs(10));
+    }
+
+    /// Scales the data of every region, and splits those above the limit. Returns the number of splits.
+    fn resize(&mut self, percent: u64) -> usize {
+        let (limit, count) = (self.split_bytes(), self.regions.len());
+        for id in Vec::from_iter(self.starts.values().copied()) {
+            let Led { region, leader, size_bytes, .. } = self.regions.remove(&id).unwrap();
+            let (start, end, epoch) =
+                (number(&region.range.start_key), number(&region.range.end_key), region.epoch);
+            self.put(region, leader, size_bytes * percent / 100);
+            if self.regions[&id].size_bytes > limit {
+                self.split(id, epoch, key(start.midpoint(if end == 0 { start + WIDTH } else { end })));
+            }
+        }
+        (0..5).for_each(|_| self.pass_second());
+        self.regions.len() - count
+    }
+
+    fn join(&mut self, count: u64) {
+        for at in 0..count {
+            let (address, cluster_version_max) = (format!("new-{at}:1"), ClusterVersion::LATEST);
+            let record =
+                StoreRecord { address, cluster_version_max, registration_nonce: 1 + at, ..record(0) };
+            let id = self.bench.call(&mut self.group, RegisterStore { record }).unwrap().store_id;
+            self.add_store(id.0);
+        }
+    }
+
     fn pass_second(&mut self) {
         self.second += 1;
         self.bench.now.monotonic += Duration::from_secs(1);
         self.bench.now.wall.0 += 1_000;
         take(&mut self.bench.goals).into_iter().for_each(|(_, goal)| self.reach(goal));
         for order in take(&mut self.bench.pushes).into_iter().flat_map(|(_, push)| push.orders) {
-            let Order::Split(region_id, epoch, key) = order else { panic!("{order:?}") };
-            self.split(region_id, epoch, key);
+            match order {
+                Order::Split(region_id, epoch, key) => self.split(region_id, epoch, key),
+                Order::Digest(region_id, command) => self.hash(region_id, command.began),
+                Order::Dispute(_) | Order::Quarantine(..) => panic!("{order:?}"),
+            }
         }
         let live: Vec<_> =
             self.stores.iter().filter(|(_, store)| !store.is_silent).map(|(id, _)| *id).collect();
@@ -332,10 +398,7 @@ fn a_large_cluster_grows_loses_a_zone_and_follows_a_hot_spot() {
     let mut fleet = Fleet::new(store_count, region_count);
 
     let new_count = store_count / 10;
-    for at in 0..new_count {
-        let id = fleet.bench.register(&mut fleet.group, &format!("new-{at}:1"), 1 + at).unwrap();
-        fleet.add_store(id.0);
-    }
+    fleet.join(new_count);
     let needed_bytes = fleet.bytes_by_store().iter().sum::<u64>() * new_count / (store_count + new_count);
     let percent = fleet.come_to_rest("a tenth more stores", QUIET_SECONDS) * 100 / needed_bytes;
     println!("  {percent} % of the necessary bytes");
@@ -367,4 +430,41 @@ fn a_large_cluster_grows_loses_a_zone_and_follows_a_hot_spot() {
         );
         assert!(before > 500 && after <= 130, "{:?}", fleet.load_by_store());
     }
+}
+
+#[test]
+fn the_region_size_follows_the_data_and_its_changes_split_nothing() {
+    let store_count = if std::env::var_os("SCALE").is_some() { 100 } else { 5 };
+    let mut fleet = Fleet::new(store_count, 20 * store_count);
+    fleet.upgrade();
+    let mut sizes = Vec::new();
+    while fleet.bytes_by_store().iter().sum::<u64>() / store_count < 1_000_000_000_000 {
+        fleet.resize(105);
+        sizes.push(fleet.split_bytes() >> 20);
+    }
+    sizes.dedup();
+    assert_eq!(sizes, [96, 128, 256, 512, 1_024, 2_048]);
+    let count = 3 * fleet.starts.len() as u64 / store_count;
+    println!("a store with 1 TB has {count} regions");
+    // A region has between half of the limit and all of it.
+    assert!((466..750).contains(&count), "{count}");
+
+    fleet.join(store_count / 5);
+    fleet.come_to_rest("a fifth more stores", QUIET_SECONDS);
+    assert_eq!((fleet.split_bytes() >> 20, fleet.resize(100)), (2_048, 0));
+
+    fleet.resize(5);
+    fleet.come_to_rest("the deletion of 95 % of the data", QUIET_SECONDS);
+    assert_eq!((fleet.split_bytes() >> 20, fleet.resize(100)), (256, 0));
+}
+
+#[test]
+fn an_upgrade_raises_the_region_size_and_changes_no_region() {
+    let is_large = std::env::var_os("SCALE").is_some();
+    let (region_count, mebibytes) = if is_large { (25_000, 2_048) } else { (1_000, 256) };
+    let mut fleet = Fleet::new(5, region_count);
+    assert_eq!(fleet.split_bytes() >> 20, 96);
+    fleet.upgrade();
+    assert_eq!(fleet.come_to_rest("an upgrade", QUIET_SECONDS), 0);
+    assert_eq!((fleet.split_bytes() >> 20, fleet.resize(200)), (mebibytes, 0));
 }
