@@ -21,7 +21,7 @@ pub fn flip_in_file(cluster: &Cluster, at: usize, value: &[u8]) -> Result<()> {
         for file in fs::read_dir(cluster.data_dir(at).join("kv"))? {
             let path = file?.path();
             if path.extension().is_some_and(|ending| ending == "sst" || ending == "blob")
-                && let Some(offset) = fs::read(&path)?.windows(part.len()).position(|bytes| bytes == part)
+                && let Some(offset) = memchr::memmem::find(&fs::read(&path)?, part)
             {
                 fs::File::options().write(true).open(path)?.write_all_at(&[part[0] ^ 1], offset as u64)?;
                 is_found = true;

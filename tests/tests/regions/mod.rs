@@ -5,6 +5,7 @@ mod blow;
 mod copies;
 mod faults;
 mod hot;
+mod large;
 mod late_disks;
 mod links;
 mod merges;
