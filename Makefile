@@ -14,7 +14,7 @@ BASE     ?= $(firstword $(foreach ref,origin/main HEAD~ HEAD,$(shell git rev-par
 SHEAF     = $(abspath $(TARGET))/$(PROFILE)/sheaf
 
 .PHONY: help check demo build setup install release test test-full lint lint-scripts lint-clients lint-commits compile unit mixed \
-        processes process-test clients s3 console deployments ext4 tikv juicefs upgrade seeds scale model mutants fuzz deny power-loss \
+        processes process-test clients s3 console deployments ext4 tikv juicefs upgrade seeds scale stores model mutants fuzz deny power-loss \
         measure soak bench bench-curve bench-large bench-alone bench-bulk bench-counts bench-raft
 
 help:                         ## this list
@@ -55,9 +55,9 @@ test:                         ## the tests that need no other servers or clients
 	@scripts/steps.sh setup lint compile unit mixed processes
 
 test-full:                    ## the same at full size on the optimised binary, and the long searches
-	@TEST_TIER=full scripts/steps.sh setup lint compile build unit mixed processes s3 console deployments ext4 upgrade clients seeds scale model mutants fuzz bench-counts
+	@TEST_TIER=full scripts/steps.sh setup lint compile build unit mixed processes s3 console deployments ext4 upgrade clients seeds scale stores model mutants fuzz bench-counts
 
-scale:                        ## placement with 100 simulated stores and 200,000 regions
+scale:                        ## placement with 100 simulated stores: 200,000 regions, and a terabyte on each
 	SCALE=1 cargo test --quiet --release -p placement --lib scale:: -- --nocapture
 
 lint:                         ## format, clippy, documentation, and a program that uses the released crates
@@ -188,6 +188,9 @@ MEASURE = cargo build --quiet $(ALL) --example measure && SHEAF_BIN=$(SHEAF) $(T
 
 measure: build                ## one measurement with real stores (ARGS=--help lists them)
 	$(MEASURE) $(ARGS)
+
+stores: build                 ## 24 real stores: the cluster grows, loses a zone and shrinks under a verified load
+	$(MEASURE) stores $(ARGS)
 
 soak: build                   ## an hour of mixed load beside scrubs, backups, moves and kills; 35 GB of disk; plots in sheaf-soak
 	$(MEASURE) soak $(ARGS)

@@ -24,7 +24,7 @@ jobs:
           - { targets: mutants, cache: mutants }
           - { targets: scale model fuzz bench-counts, cache: searches }
           - { targets: build processes s3 console deployments, cache: release }
-          - { targets: upgrade, cache: release }
+          - { targets: upgrade stores, cache: release }
           - { targets: clients, cache: release }
     steps:
       - uses: actions/checkout@v4

@@ -34,12 +34,11 @@ const TRANSACTIONS: [&str; 6] = [
     "run --txn --workload bank-locking --keys 10k --concurrency 64 --verify",
 ];
 
-const OPERATIONS: [&str; 6] = [
+const OPERATIONS: [&str; 5] = [
     "costs --turns 60",
     "overload --rounds 4 --seconds 3",
     "restart --runs 1",
     "presplit --runs 1",
-    "moving",
     "idle --seconds 20",
 ];
 
@@ -60,7 +59,7 @@ pub(crate) async fn measure(Options { tables, page }: &Options) -> Result<()> {
             "faults" => (format!("sheaf bench {FAULTS_FLAGS} …"), faults().await?),
             "transactions" => (format!("sheaf bench … {TRANSACTIONS_FLAGS}"), transactions().await?),
             "operations" => ("measure …".to_owned(), operations(&OPERATIONS).await?),
-            _ => ("measure …".to_owned(), operations(&["cuts", "backup"]).await?),
+            _ => ("measure …".to_owned(), operations(&["cuts"]).await?),
         };
         systems::publish(page, name, &systems::own_origin(command).await?, &table)?;
     }

@@ -9,9 +9,15 @@ use bench::Latencies;
 pub(crate) struct Summary(pub(crate) Vec<(String, String)>);
 
 impl Summary {
+    /// Reads the figures that a measurement has printed.
+    pub(crate) fn parse(output: &str) -> Summary {
+        let figures = output.lines().filter_map(|line| line.strip_prefix("* ")?.split_once(": "));
+        Summary(figures.map(|(name, value)| (name.to_owned(), value.to_owned())).collect())
+    }
+
     /// Prints a figure, and keeps it.
     pub(crate) fn add(&mut self, name: impl fmt::Display, value: impl fmt::Display) {
-        println!("{name}: {value}");
+        println!("* {name}: {value}");
         self.0.push((name.to_string(), value.to_string()));
     }
 }

@@ -26,7 +26,10 @@ mod pair;
 mod presplit;
 mod probe;
 mod restart;
+mod scale;
 mod soak;
+mod steady;
+mod stores;
 mod systems;
 mod table;
 mod testbed;
@@ -55,6 +58,8 @@ enum Verb {
     Pair(pair::Options),
     /// Two binaries in alternating runs of fixed loads: CPU time per request, latency, and memory per idle region.
     Versus(versus::Options),
+    /// Two binaries in turn: moves, steady overwrites, restores, and clusters of many stores.
+    Scale(scale::Options),
     /// A transaction of 60,000 keys and 30 MB through client-go: its byte rate beside that of raw batch puts.
     Bulk(bulk::Options),
     #[command(flatten)]
@@ -72,6 +77,7 @@ async fn main() -> Result<()> {
         Verb::Page => Ok(fs::write(systems::PAGE, tests::results::with_tables(systems::PAGE.as_ref())?)?),
         Verb::Pair(options) => pair::measure(&options).await,
         Verb::Versus(options) => Box::pin(versus::measure(&options)).await,
+        Verb::Scale(options) => scale::measure(&options).await,
         Verb::Bulk(options) => Box::pin(bulk::measure(&options)).await,
         Verb::Operation(operation) => operation.measure().await.map(drop),
     }

@@ -5,7 +5,8 @@ use std::time::Instant;
 use anyhow::{Context, Result, ensure};
 use futures::{StreamExt, TryStreamExt, stream};
 use proto::placement::OperationState;
-use tests::Options as Stores;
+use tests::{Cluster, Options as Stores};
+use types::{PeerIdentity, Region};
 
 use crate::{
     figures::Summary,
@@ -48,36 +49,65 @@ pub(crate) async fn measure(options: &Options, summary: &mut Summary) -> Result<
     let regions = testbed.regions().await?;
     let (one, rest) = regions.split_first().context("no region")?;
     for regions in [std::slice::from_ref(one), rest] {
-        let used = testbed.cluster.cpu_times()?;
-        let started = Instant::now();
-        let mut operations = Vec::new();
-        for (region, leader) in regions {
-            let leader = leader.context("a region without a leader")?;
-            let mut goal: Vec<u64> = region.peers.iter().map(|peer| peer.store_id.0).collect();
-            let leaving = goal.iter_mut().find(|id| **id != leader.store_id.0).context("a follower")?;
-            *leaving = new_id;
-            operations.push(testbed.cluster.move_peers(region.id.0, &goal).await?);
-        }
-        for operation in operations {
-            let row = testbed.cluster.ended(operation).await?;
-            ensure!(row.state() == OperationState::Done, "{row:?}");
-        }
-        let seconds = started.elapsed().as_secs_f64();
+        let (used, started) = (testbed.cluster.cpu_times()?, Instant::now());
+        move_followers(&testbed.cluster, regions, new_id).await?;
         summary.add(
             format!("move regions of {} MiB, {} at once", options.mebibytes, regions.len()),
-            format!("{:.0} MB/s", rate(regions.len(), seconds)),
+            format!("{:.0} MB/s", rate(regions.len(), started.elapsed().as_secs_f64())),
         );
-        let used = testbed
-            .cluster
-            .cpu_times()?
-            .into_iter()
-            .zip(used)
-            .map(|(after, before)| (after - before).as_secs_f64());
-        println!("  CPU of the stores in that time, in s: {:.2?}", used.collect::<Vec<_>>());
+        let used = testbed.cluster.cpu_times()?.into_iter().zip(used).map(|(after, before)| after - before);
+        println!("  CPU time of the stores meanwhile: {:.2?}", Vec::from_iter(used));
         testbed.wait_until_still().await?;
     }
-    let [received] = testbed.cluster.metrics(new, ["sheaf_snapshot_received_bytes_total"]).await?;
-    println!("bytes of snapshots that the new store has received: {received:.0}");
+    measure_beside_clients(&mut testbed, options, summary).await
+}
+
+/// Moves all regions once more, while clients write as fast as they can.
+async fn measure_beside_clients(
+    testbed: &mut Testbed,
+    options: &Options,
+    summary: &mut Summary,
+) -> Result<()> {
+    let new = testbed.cluster.add_store()?;
+    let (cluster, regions) = (&testbed.cluster, testbed.regions().await?);
+    let new_id = cluster.store_id(new).await?;
+    let puts = async || {
+        let flags =
+            format!("--regions {} --no-split --prefix= --keys 10k --concurrency 256", options.regions);
+        let report = cluster.json(&format!("bench put --quiet {flags} --warmup 0s --duration 4s"), 0).await?;
+        report["ops"]["put"]["per_second"].as_f64().context("no throughput")
+    };
+    let (before, started, mut rates) = (puts().await?, Instant::now(), Vec::new());
+    tokio::select! {
+        moved = move_followers(cluster, &regions, new_id) => moved?,
+        failed = async { loop { rates.push(puts().await?); } } => return failed,
+    }
+    let rate = ((regions.len() * options.mebibytes) << 20) as f64 / started.elapsed().as_secs_f64() / 1e6;
+    testbed.wait_until_still().await?;
+    let ratio = rates.iter().sum::<f64>() / rates.len() as f64 / before.midpoint(puts().await?);
+    summary.add(
+        format!("move {} beside a full load", regions.len()),
+        format!("{rate:.0} MB/s; {ratio:.2} of the puts"),
+    );
+    Ok(())
+}
+
+async fn move_followers(
+    cluster: &Cluster,
+    regions: &[(Region, Option<PeerIdentity>)],
+    to: u64,
+) -> Result<()> {
+    let mut operations = Vec::new();
+    for (region, leader) in regions {
+        let leader = leader.context("a region without a leader")?;
+        let mut goal: Vec<u64> = region.peers.iter().map(|peer| peer.store_id.0).collect();
+        *goal.iter_mut().find(|id| **id != leader.store_id.0).context("a follower")? = to;
+        operations.push(cluster.move_peers(region.id.0, &goal).await?);
+    }
+    for operation in operations {
+        let row = cluster.ended(operation).await?;
+        ensure!(row.state() == OperationState::Done, "{row:?}");
+    }
     Ok(())
 }
 

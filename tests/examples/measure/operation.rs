@@ -2,7 +2,7 @@
 
 use anyhow::Result;
 
-use crate::{backup, costs, figures::Summary, idle, moving, overload, presplit, restart};
+use crate::{backup, costs, figures::Summary, idle, moving, overload, presplit, restart, steady, stores};
 
 #[derive(clap::Parser)]
 pub(crate) enum Operation {
@@ -17,6 +17,10 @@ pub(crate) enum Operation {
     Restart(restart::Options),
     /// Move regions to an empty store: bytes per second.
     Moving(moving::Options),
+    /// Grow a cluster under load, lose a zone and shrink it: times, moved bytes, and the cost of an idle store.
+    Stores(stores::Options),
+    /// Overwrite and read values of 1 KiB: throughput, and the peak of the disk.
+    Steady(steady::Options),
     /// Back up many busy regions: the attempts at a valid cut, and the time for which writes wait.
     Cuts(backup::CutOptions),
     /// Back up and restore much data: time, memory, the upload after a change, and the cost to clients.
@@ -34,6 +38,8 @@ impl Operation {
             Operation::Idle(options) => idle::measure(options, &mut summary).await?,
             Operation::Restart(options) => restart::measure(options, &mut summary).await?,
             Operation::Moving(options) => moving::measure(options, &mut summary).await?,
+            Operation::Stores(options) => Box::pin(stores::measure(options, &mut summary)).await?,
+            Operation::Steady(options) => steady::measure(options, &mut summary).await?,
             Operation::Cuts(options) => backup::measure_cuts(options, &mut summary).await?,
             Operation::Backup(options) => backup::measure_size(options, &mut summary).await?,
             Operation::Overload(options) => overload::measure(options, &mut summary).await?,

@@ -15,7 +15,7 @@ const TIMEOUT: Duration = Duration::from_secs(120);
 /// The least share of regions that each store must lead, in per cent of an even share. The load generator uses the
 /// same.
 const SHARE_PERCENT_MIN: usize = 80;
-/// The time for which the stores must use less than a twentieth of a core to count as idle.
+/// The time for which the stores must use less than a fifth of a core to count as idle.
 const STILL_FOR: Duration = Duration::from_secs(2);
 /// Writes in flight, if only their success matters.
 const CONCURRENCY: usize = 256;
@@ -145,7 +145,7 @@ impl Testbed {
         loop {
             tokio::time::sleep(STILL_FOR).await;
             let after: Duration = self.cluster.cpu_times()?.iter().sum();
-            if after - before < STILL_FOR / 20 {
+            if after - before < STILL_FOR / 5 {
                 return Ok(());
             }
             ensure!(Instant::now() < deadline, "the stores do not become idle");
