@@ -111,9 +111,9 @@ impl Worker for Scrubber {
         }
         assert!(self.waiting.len() <= DIGESTS_WAITING_MAX, "few digests hold an engine snapshot");
         let is_urgent = self.waiting.iter().any(|hashing| hashing.is_urgent);
-        // An engine snapshot keeps the replaced values of all regions on the disk, so hashes go before checks of files.
+        // An engine snapshot keeps the replaced values of all regions on the disk, so hashes go before equally urgent checks of files.
         let first =
-            self.waiting.iter().enumerate().min_by_key(|(_, it)| (it.snapshot.is_none(), !it.is_urgent));
+            self.waiting.iter().enumerate().min_by_key(|(_, it)| (!it.is_urgent, it.snapshot.is_none()));
         let Some((at, _)) = first.filter(|_| is_urgent || self.next_slice <= now.monotonic) else { return };
         let Some(mut hashing) = self.waiting.remove(at) else { return };
         let has_ended = self.run_slice(&mut hashing);

@@ -20,7 +20,9 @@ use std::{
 
 use bytes::Bytes;
 use telemetry::names;
-use types::{Digest, DigestCommand, Epoch, Feature, Index, Instant, PeerId, Region, RegionId, WallTime};
+use types::{
+    Digest, DigestCommand, Epoch, Feature, Incarnation, Index, Instant, PeerId, Region, RegionId, WallTime,
+};
 
 use super::{cluster::Cluster, outbox::Outbox, timers::Timers, transaction::Transaction};
 use crate::core::{
@@ -79,6 +81,8 @@ struct Run {
     members: Vec<PeerId>,
     command: DigestCommand,
     deadline: Instant,
+    /// The incarnation of each peer's store at the beginning.
+    incarnations: Vec<Option<Incarnation>>,
     before_move: Option<WaitingMove>,
     /// A new leader may propose the command a second time.
     digests: BTreeMap<(Index, PeerId), Digest>,
@@ -90,6 +94,12 @@ struct WaitingMove {
     operation_id: u64,
     /// The time from which it waits only for the digests of replicas that count, on fit stores.
     grace_until: Instant,
+}
+
+impl Run {
+    fn awaits(&self, peer_id: PeerId) -> bool {
+        self.members.contains(&peer_id) && self.digests.keys().all(|(_, id)| *id != peer_id)
+    }
 }
 
 impl Scrubs {
@@ -314,16 +324,27 @@ impl Scrubber<'_> {
         let (deadline, grace_until) =
             (self.cluster.now.monotonic + time, self.cluster.now.monotonic + time / MOVE_SCRUB_GRACE_PART);
         let before_move = operation_id.map(|operation_id| WaitingMove { operation_id, grace_until });
+        let incarnations = self.incarnations_of(&region);
         let skips_files = operation_id.is_some_and(|id| self.may_skip_files(id, &region, &members));
         let scrubs = &mut self.scrubs;
         scrubs.last_began = began.max(WallTime(scrubs.last_began.0 + 1));
         let command = DigestCommand { began: scrubs.last_began, is_urgent, skips_files };
         scrubs.runs.insert(
             region_id,
-            Run { region, members, command, deadline, before_move, digests: BTreeMap::new() },
+            Run { region, members, command, deadline, incarnations, before_move, digests: BTreeMap::new() },
         );
         self.order_digest(region_id);
         true
+    }
+
+    fn incarnations_of(&self, region: &Region) -> Vec<Option<Incarnation>> {
+        region.peers.iter().map(|peer| Some(self.cluster.registry.find(peer.store_id)?.incarnation)).collect()
+    }
+
+    /// Returns whether a store has restarted before it has sent its digest, which is then lost.
+    fn has_lost_digest(&self, run: &Run) -> bool {
+        let pairs = self.incarnations_of(&run.region).into_iter().zip(&run.incarnations);
+        run.region.peers.iter().zip(pairs).any(|(peer, (now, before))| now != *before && run.awaits(peer.id))
     }
 
     fn order_digest(&mut self, region_id: RegionId) {

@@ -21,6 +21,12 @@ use crate::core::{
 impl Scrubber<'_> {
     /// Begins the comparisons for which operations wait, the oldest first.
     pub(super) fn compare_before_moves(&mut self, txn: &Transaction) {
+        // A routine scrub of a large region takes a quarter of an hour. The next pass repeats it.
+        self.scrubs.runs.retain(|id, run| {
+            let operation = self.cluster.operations.find_by_region(*id);
+            let is_routine = run.before_move.is_none() && !run.command.is_urgent;
+            !is_routine || operation.is_none_or(|it| self.cluster.awaited_comparison(it).is_none())
+        });
         let runs = &self.scrubs.runs;
         let waiting = self.cluster.operations.running().filter(|it| !runs.contains_key(&it.region_id));
         let waiting: Vec<_> = waiting
@@ -32,8 +38,8 @@ impl Scrubber<'_> {
             return;
         }
         let mut counts = BTreeMap::<StoreId, usize>::new();
-        for Run { region, .. } in runs.values().filter(|run| run.before_move.is_some()) {
-            for peer in &region.peers {
+        for run @ Run { region, .. } in runs.values().filter(|run| run.before_move.is_some()) {
+            for peer in region.peers.iter().filter(|peer| run.awaits(peer.id)) {
                 *counts.entry(peer.store_id).or_default() += self.weight_of(region.id);
             }
         }
@@ -58,7 +64,7 @@ impl Scrubber<'_> {
     fn weight_of(&self, region_id: RegionId) -> usize {
         let size_bytes = self.cluster.reported.size(region_id).unwrap_or_default().size_bytes;
         let weight = usize::try_from(size_bytes / RegionSize::AUTO_MIN.size_bytes).unwrap_or(usize::MAX);
-        weight.clamp(1, MOVE_SCRUBS_PER_STORE_MAX)
+        weight.clamp(1, MOVE_SCRUBS_PER_STORE_MAX / 2)
     }
 
     /// Returns whether equal rows suffice for a move. Damage that a cache hides does not reach a new replica, so a move that

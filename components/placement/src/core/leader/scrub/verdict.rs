@@ -17,7 +17,7 @@ impl Scrubber<'_> {
     /// Returns whether a comparison has ended.
     pub(super) fn end_run(&mut self, run: &Run, txn: &mut Transaction) -> bool {
         let Run { region, members, command, deadline, digests, .. } = run;
-        if self.cluster.find_region(region.id) != Some(region) {
+        if self.cluster.find_region(region.id) != Some(region) || self.has_lost_digest(run) {
             // An urgent comparison is repeated.
             self.scrubs.wanted.extend((command.is_urgent && !command.skips_files).then_some(region.id));
             return true;

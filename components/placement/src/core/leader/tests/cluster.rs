@@ -133,6 +133,11 @@ impl Cluster {
         StoreReport { is_full, unreachable, leads: leads.collect(), ..StoreReport::default() }
     }
 
+    pub(super) fn restart(&mut self, store_id: StoreId) {
+        let store = self.stores.get_mut(&store_id).unwrap();
+        (store.record.incarnation.0, store.report_count) = (store.record.incarnation.0 + 1, 0);
+    }
+
     /// Sends a report with the store's record, number and load. Returns the id of the request.
     pub(super) fn send(&mut self, store_id: StoreId, report: StoreReport) -> u64 {
         self.term = self.term.next();

@@ -88,6 +88,7 @@ impl Cluster {
             ["quietly", command @ ..] => drop(self.act(command)?),
             ["join", name] => drop(self.run(&format!("register {name}; report"))?),
             ["silent", names @ ..] => self.silence(self.store_ids(names)),
+            ["restart", name] => self.restart(self.store_id(name)),
             ["suspect", names @ ..] => {
                 let suspected = self.store_ids(names);
                 self.bench.placement_leader.on_suspected(self.bench.now, &suspected);
