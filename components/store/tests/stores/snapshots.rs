@@ -114,6 +114,20 @@ fn one_snapshot_suffices_however_many_entries_follow_it() {
 }
 
 #[test]
+fn a_cancelled_move_ends_its_transfer() {
+    let mut cluster = Cluster::with_stores(3);
+    put_many(&mut cluster, FIRST);
+    let first = cluster.region(FIRST).peers[0];
+    cluster.lose(|_, _, message| matches!(message, StoreMessage::Snapshot(SnapshotMessage::Chunk(_))));
+    for peers in [vec![first, PeerIdentity { id: PeerId(2_001), store_id: THIRD, ..first }], vec![first]] {
+        let is_wanted = peers.len() > 1;
+        assert_eq!(cluster.admin(FIRST, to_peers(peers, 9)), Ok(()));
+        cluster.advance(Duration::from_secs(2));
+        assert_eq!(cluster.ledger(FIRST).account_bytes(Account::SnapshotsSent) > 0, is_wanted);
+    }
+}
+
+#[test]
 fn few_snapshots_wait_for_a_slow_apply() {
     let mut cluster = Cluster::with_stores(3);
     let regions = cluster.split_into(FIRST, 40);

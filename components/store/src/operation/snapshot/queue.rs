@@ -49,9 +49,15 @@ impl Queue {
 
     /// Takes the first request for the store that receives the fewest snapshots, so that a store that does not answer
     /// delays the others as little as possible. Repairs pass moves.
-    pub(super) fn take_fairest(&mut self, sending_count: impl Fn(StoreId) -> usize) -> Option<Wanted> {
-        let (at, _) =
-            self.unpaused().min_by_key(|(at, it)| (sending_count(it.to.store_id), !it.is_repair, *at))?;
+    pub(super) fn take_fairest(
+        &mut self,
+        needs_repair: bool,
+        sending_count: impl Fn(StoreId) -> usize,
+    ) -> Option<Wanted> {
+        let (at, _) = self
+            .unpaused()
+            .filter(|(_, it)| it.is_repair || !needs_repair)
+            .min_by_key(|(at, it)| (sending_count(it.to.store_id), !it.is_repair, *at))?;
         self.wanted.remove(at)
     }
 

@@ -105,9 +105,12 @@ impl SnapshotWorker {
             let unfit_stores = &self.parts.health.condition.lock().unfit_stores;
             unfit_stores.iter().any(|(id, unfitness)| *id == store && unfitness.has(Reason::DiskFull))
         });
-        while self.sending.len() < SNAPSHOTS_MAX {
+        // A repair gets a further place, for the moves of large regions may take minutes.
+        while self.sending.len() < SNAPSHOTS_MAX + usize::from(self.sending.values().all(|it| !it.is_repair))
+        {
+            let needs_repair = self.sending.len() >= SNAPSHOTS_MAX;
             let sending_count = |to| self.sending.values().filter(|sending| sending.to_store() == to).count();
-            let Some(wanted) = self.queue.take_fairest(sending_count) else { break };
+            let Some(wanted) = self.queue.take_fairest(needs_repair, sending_count) else { break };
             self.start(now, &wanted);
         }
     }
@@ -301,13 +304,19 @@ impl SnapshotWorker {
     }
 
     pub(super) fn expire(&mut self, now: Instant) {
-        let late: Vec<_> = self
-            .sending
-            .iter()
-            .filter(|(_, sending)| sending.stalls_at() <= now)
-            .map(|(id, _)| *id)
-            .collect();
-        late.into_iter().for_each(|id| self.fail(id, "no answer in time"));
+        let reason_to_end = |sending: &Sending| {
+            let SnapshotHeader { region: sent, to, .. } = &sending.header;
+            let region = self.parts.views.find(sent.id).and_then(|view| view.region());
+            if region.is_some_and(|it| {
+                it.epoch.conf_version > sent.epoch.conf_version && it.find_peer(to.id).is_none()
+            }) {
+                return Some("its replica was removed");
+            }
+            (sending.stalls_at() <= now).then_some("no answer in time")
+        };
+        let ended =
+            Vec::from_iter(self.sending.iter().filter_map(|(id, it)| Some((*id, reason_to_end(it)?))));
+        ended.into_iter().for_each(|(id, reason)| self.fail(id, reason));
         self.expire_receiving(now);
     }
 }
