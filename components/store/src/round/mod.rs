@@ -339,7 +339,8 @@ impl RaftWorker {
         let Some(peer) = self.peers.get_mut(&region_id) else { return };
         let was_held_up = peer.is_held_up();
         act(peer, &mut self.out);
-        if was_held_up || peer.is_touched() || peer.group().has_ready() {
+        // A count may end after the region has fallen asleep, and only a visit reports its result then.
+        if was_held_up || peer.is_asleep() || peer.is_touched() || peer.group().has_ready() {
             return peer.touch(&mut self.touched);
         }
         peer.group_mut().release_entries(self.shared.ledger.is_tight());

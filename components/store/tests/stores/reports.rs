@@ -72,3 +72,26 @@ fn a_leader_that_is_removed_leads_no_longer() {
     let last = said.iter().filter_map(led_by).next_back();
     assert!(last.is_some_and(|store| store != FIRST), "{said:?}");
 }
+
+#[test]
+fn a_sleeping_leader_reports_the_size_that_a_late_count_finds() {
+    let mut cluster = crate::quarantine::three_voters(types::ClusterVersion::LATEST);
+    for key in ["a", "b", "c"] {
+        cluster.put(FIRST, key, "1").unwrap();
+    }
+    // A new leader reports its size however small it is.
+    let leader = StoreId(1_001);
+    cluster.admin(FIRST, led_on(leader)).unwrap();
+    cluster.advance(Duration::from_secs(1));
+    cluster.hang(leader, "sizer");
+    let context = store::RequestContext { region_id: RegionId::FIRST, ..store::RequestContext::default() };
+    cluster
+        .submit(leader, context, types::Command::DeleteRange { range: types::KeyRange::new("a", "z") })
+        .unwrap();
+    cluster.pass(Duration::from_secs(10));
+    assert!(cluster.status(leader, RegionId::FIRST).unwrap().is_asleep);
+    said(&cluster);
+    cluster.resume(leader, "sizer");
+    cluster.pass(Duration::from_secs(1));
+    assert_eq!(said(&cluster), [Ok((leader, 3, Vec::new()))]);
+}
