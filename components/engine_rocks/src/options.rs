@@ -142,6 +142,8 @@ impl Options {
         options.set_blob_file_size(self.table_bytes);
         options.set_blob_compression_type(DBCompressionType::Lz4);
         options.set_blob_cache(&self.block_cache.0);
+        // A scan reads each blob by itself, in the order of its file. Only the kernel's read-ahead spares it a wait for each.
+        options.set_advise_random_on_open(false);
         // The reclaimer sets the cutoff and the threshold.
         options.set_enable_blob_gc(true);
         options.set_blob_gc_age_cutoff(0.0);
