@@ -40,15 +40,19 @@ impl Speed {
         }
         let Waits { time, count, slow_read } = std::mem::take(waits);
         self.window_from = now;
-        let mean = (time / count.max(1)).max(slow_read);
+        let (mean, previous_micros) = ((time / count.max(1)).max(slow_read), self.mean_micros);
         self.mean_micros = u32::try_from(mean.as_micros()).unwrap_or(u32::MAX).max(count.min(1));
         // A store that reports nothing may have slow fsyncs, but it has had no slow read.
         let mut others: Vec<u32> =
             others_micros.filter(|micros| *micros > 0 || !slow_read.is_zero()).collect();
         others.sort_unstable();
         self.usual_micros = others.get(others.len() / 2).copied().unwrap_or(u32::MAX);
-        let looks_slow =
-            self.mean_micros > self.slow_micros_min.max(self.usual_micros.saturating_mul(SLOW_FACTOR));
+        let bound = self.slow_micros_min.max(self.usual_micros.saturating_mul(SLOW_FACTOR));
+        // The others' figures are a window late. So when all become slow, each store first sees only its own change.
+        if !self.is_slow && previous_micros <= bound {
+            self.contrary_count = 0;
+        }
+        let looks_slow = self.mean_micros > bound;
         self.contrary_count = if looks_slow == self.is_slow { 0 } else { self.contrary_count + 1 };
         if self.contrary_count >= if self.is_slow { WELL_AFTER_WINDOWS } else { SLOW_AFTER_WINDOWS } {
             (self.is_slow, self.contrary_count) = (looks_slow, 0);
@@ -81,6 +85,21 @@ mod tests {
         assert_eq!(judge(&[20; 4], &[1, 1]), "....");
         assert_eq!(judge(&[200; 4], &[2, 200]), "....");
         assert_eq!(judge(&[200; 4], &[0, 0]), "....");
+    }
+
+    #[test]
+    fn a_window_is_judged_again_when_the_others_have_reported_it() {
+        let mut speed = Speed::new(crate::limits::SLOW_SYNC_MICROS_MIN);
+        for (second, own_millis, reported_millis) in [(1, 35, 1), (2, 100, 15), (3, 200, 30), (4, 200, 200)] {
+            let mut waits = Waits::default();
+            waits.add(Duration::from_millis(own_millis), 100);
+            speed.judge(
+                Instant::from_millis(second * 1_000),
+                &mut waits,
+                [reported_millis * 1_000; 2].into_iter(),
+            );
+            assert!(!speed.is_slow);
+        }
     }
 
     #[test]
