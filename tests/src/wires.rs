@@ -143,7 +143,7 @@ impl Wires {
 
 /// Determines the owners of connections. The system lists them only together with all other connections of the machine,
 /// which can take longer than a store waits for a new connection. So one query serves all connections that have arrived
-/// in the meantime, on a thread of its own, and a connection waits for it only while a store is cut off.
+/// in the meantime, on a thread of its own, and a connection waits for it only while a store is cut off, or clients are far.
 async fn identify(shared: Arc<Shared>, mut asked: mpsc::UnboundedReceiver<Unknown>) {
     let mut round = Vec::new();
     while asked.recv_many(&mut round, CONNECTIONS_MAX).await > 0 {
@@ -248,7 +248,12 @@ impl Losses {
     /// Returns false at once if the connection is no long one.
     async fn delay(&self, cut: &Cut) -> bool {
         let (far, delay) = *self.distance.lock().expect("no task panics under the lock");
-        let is_long = !delay.is_zero() && [Some(cut.to), cut.opener().await].contains(&far);
+        let is_long = match far {
+            _ if delay.is_zero() => false,
+            // A store would not wait as long as it can take to identify its new connection.
+            Some(store) => cut.to == store || cut.opener().now_or_never() == Some(far),
+            None => cut.opener().await.is_none(),
+        };
         if is_long {
             tokio::time::sleep(delay).await;
         }
