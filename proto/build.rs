@@ -8,7 +8,7 @@ use heck::{ToSnakeCase, ToUpperCamelCase};
 use prost_build::{Config, Service, ServiceGenerator};
 use protox::prost_reflect::{DescriptorPool, FieldDescriptor, Kind, MessageDescriptor, prost::Message as _};
 
-const FILES: [&str; 22] = [
+const FILES: [&str; 24] = [
     "vocabulary.proto",
     "raft.proto",
     "command.proto",
@@ -19,6 +19,8 @@ const FILES: [&str; 22] = [
     "inspect.proto",
     "recovery.proto",
     "backup.proto",
+    "changes.proto",
+    "journal.proto",
     "tikv/metapb.proto",
     "tikv/errorpb.proto",
     "tikv/locks.proto",

@@ -52,6 +52,11 @@ pub mod sheaf {
             package!("sheaf.admin.v1");
         }
     }
+    pub mod changes {
+        pub mod v1 {
+            package!("sheaf.changes.v1");
+        }
+    }
     pub mod command {
         pub mod v1 {
             package!("sheaf.command.v1");

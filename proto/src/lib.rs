@@ -29,8 +29,8 @@ pub use generated::{
     grpc::health::v1 as health,
     keyspacepb, kvrpcpb, meta_storagepb, metapb, pdpb,
     sheaf::{
-        admin::v1 as admin, command::v1 as command, disk::v1 as disk, placement::v1 as placement,
-        raft::v1 as raft, vocabulary::v1 as vocabulary,
+        admin::v1 as admin, changes::v1 as changes, command::v1 as command, disk::v1 as disk,
+        placement::v1 as placement, raft::v1 as raft, vocabulary::v1 as vocabulary,
     },
     tikvpb,
 };

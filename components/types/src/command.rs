@@ -4,6 +4,7 @@ use bytes::Bytes;
 
 use crate::{
     ClusterVersion, KeyRange, Term, WallTime,
+    feed::Feeds,
     txn::{Timestamp, TxnAnswer, TxnCommand, TxnOutcome, TxnQuery},
 };
 
@@ -33,6 +34,8 @@ pub enum Command {
     Txn(Box<TxnCommand>),
     /// Lets the region with these keys refuse every later write with an [owner](Request::owner) below this one.
     Fence { range: KeyRange, least_owner: u64 },
+    /// Gives the region this list, unless it has a newer one. Only stores propose it.
+    Feeds(Feeds),
 }
 
 /// The effect of a command on the size of its region.
@@ -108,6 +111,7 @@ impl Command {
             Command::DeleteRange { .. }
             | Command::Placement(_)
             | Command::RemoveExpired { .. }
+            | Command::Feeds(_)
             | Command::Fence { .. } => None,
         }
     }
@@ -124,7 +128,7 @@ impl Command {
             | Command::RemoveExpired { .. } => SizeEffect::RemovesKeys,
             Command::DeleteRange { .. } => SizeEffect::RemovesRange,
             Command::Txn(command) => command.size_effect(),
-            Command::Fence { .. } => SizeEffect::None,
+            Command::Fence { .. } | Command::Feeds(_) => SizeEffect::None,
         }
     }
 
@@ -150,6 +154,7 @@ impl Command {
             | Command::Placement(_)
             | Command::RemoveExpired { .. }
             | Command::Fence { .. }
+            | Command::Feeds(_)
             | Command::Txn(_) => None,
         }
     }
@@ -173,8 +178,8 @@ impl Command {
             }
             Command::CompareAndSwap(swap) => on_key(&mut swap.key),
             Command::Txn(command) => command.change_keys(on_key, on_range),
-            // Its rows are no keys of users.
-            Command::Placement(_) => Ok(()),
+            // No client sends these.
+            Command::Placement(_) | Command::Feeds(_) => Ok(()),
         }
     }
 }
@@ -349,6 +354,7 @@ pub struct LogCommand {
     /// A highest forgotten client id that placement has not given out, and the id that replaces it before the requests.
     pub forgotten_reset: Option<(u64, u64)>,
     /// The least commit timestamp that the region may choose in this entry: no read has named it. Zero: it may choose none.
+    /// It is also the timestamp of the entry's raw changes in a feed.
     pub min_commit_ts: Timestamp,
     /// The requests are applied in order. Each gets an answer of its own.
     pub requests: Vec<Request>,

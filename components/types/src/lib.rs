@@ -15,6 +15,7 @@ mod command;
 mod configuration;
 mod copies;
 mod entry;
+pub mod feed;
 mod fitness;
 mod goal;
 mod id;
@@ -28,6 +29,7 @@ mod pin;
 mod random;
 mod range;
 mod range_map;
+mod range_set;
 mod recovery;
 mod region;
 mod report;
@@ -64,6 +66,7 @@ pub use pin::{Pin, PinKind, PinTime};
 pub use random::Random;
 pub use range::{EndKey, KeyRange};
 pub use range_map::{RangeMap, Ranged};
+pub use range_set::RangeSet;
 pub use recovery::{PeerSurvey, PlacementSurvey, RecoveryOrder, RecoveryPlan, StoreSurvey, StrandedRegion};
 pub use region::{
     Epoch, PastEnd, Peer, PeerIdentity, PeerRole, Region, RegionSize, Split, SplitChild, SplitTrace,

@@ -95,4 +95,6 @@ pub enum RecoveryOrder {
     Register(Vec<StoreRecord>),
     /// Keep these settings, which are the newest that any survivor knows.
     Settings(Box<ClusterSettings>),
+    /// Ask placement to drop the feeds with these ids.
+    DropFeeds(Vec<u64>),
 }

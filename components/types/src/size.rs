@@ -57,6 +57,9 @@ impl Command {
                 of_key(key) + expected.iter().chain(replacement).map(Bytes::len).sum::<usize>()
             }
             Command::Placement(txn) => of_placement(txn),
+            Command::Feeds(feeds) => {
+                feeds.list.iter().map(|it| of_range(&it.range) + it.name.len() + PAIR_OVERHEAD_BYTES).sum()
+            }
             Command::Txn(command) => {
                 of_step(command) + of_primaries(command).min(PRIMARIES_COUNTED_BYTES_MAX)
             }

@@ -6,7 +6,9 @@ use bytes::Bytes;
 
 use crate::{
     Balance, Balancing, ClusterId, ClusterVersion, Feature, Incarnation, KeyRange, Keyspace, LastBackup,
-    OpenRestore, Region, Restores, Rights, StoreId, WallTime, memcomparable,
+    OpenRestore, Region, Restores, Rights, StoreId, WallTime,
+    feed::Feeds,
+    memcomparable,
     txn::{SafePoints, Timestamp},
 };
 
@@ -130,6 +132,9 @@ pub struct ClusterSettings {
     /// `None`: the default. See [`ClusterSettings::version_life`].
     pub version_life: Option<Duration>,
     pub safe_points: Box<SafePoints>,
+    pub feeds: Box<Feeds>,
+    /// The time for which journals keep a change. `None`: [`Feeds::LIFE`].
+    pub change_life: Option<Duration>,
     /// Rights by the name of a certificate. They replace those that the certificate itself names.
     pub grants: BTreeMap<String, Rights>,
     /// The number of changes so far.

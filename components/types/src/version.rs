@@ -105,6 +105,8 @@ pub enum Feature {
     SnapshotProgress,
     /// Answers that wait for a store heartbeat, rare heartbeats between unrelated stores, and the hash of the address book in a report.
     QuietHeartbeats,
+    /// Feeds and the setting `change_life`, the journals of regions, and the changes in a repository of backups.
+    Feeds,
 }
 
 impl Feature {
@@ -156,6 +158,7 @@ impl Feature {
             | Feature::RowComparisons
             | Feature::SnapshotProgress
             | Feature::QuietHeartbeats
+            | Feature::Feeds
             | Feature::DisputeRows => ClusterVersion(4),
         }
     }

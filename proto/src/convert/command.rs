@@ -128,6 +128,7 @@ impl From<Command> for wire::request::Command {
             Command::Fence { range, least_owner } => {
                 Wire::Fence(wire::Fence { range: Some(range.into()), least_owner })
             }
+            Command::Feeds(feeds) => Wire::Feeds(feeds.into()),
             Command::Placement(txn) => Wire::Placement(txn.into()),
             Command::RemoveExpired { range, expired_by } => Wire::RemoveExpired(wire::RemoveExpired {
                 range: Some(range.into()),
@@ -155,6 +156,7 @@ impl TryFrom<wire::request::Command> for Command {
             Wire::Fence(wire::Fence { range, least_owner }) => {
                 Command::Fence { range: required(range, "Fence", "range")?.into(), least_owner }
             }
+            Wire::Feeds(feeds) => Command::Feeds(feeds.try_into()?),
             Wire::Placement(txn) => Command::Placement(txn.try_into()?),
             Wire::RemoveExpired(removal) => Command::RemoveExpired {
                 range: required(removal.range, "RemoveExpired", "range")?.into(),
@@ -238,6 +240,7 @@ mod tests {
             Command::DeleteRange { range: KeyRange::new("a", "") },
             Command::RemoveExpired { range: KeyRange::new("a", "b"), expired_by: WallTime(7) },
             Command::Fence { range: KeyRange::new("a", "b"), least_owner: 8 },
+            Command::Feeds(types::feed::Feeds { revision: 9, list: vec![types::feed::Feed::default()] }),
             // The conversion must not confuse an empty value with a missing one.
             swap(None, Some("")),
             swap(Some(""), None),

@@ -27,6 +27,7 @@ mod backup;
 mod command;
 mod context;
 mod error;
+mod feed;
 mod goal;
 mod kvrpcpb;
 mod metapb;

@@ -131,6 +131,7 @@ impl From<RecoveryOrder> for Order {
             RecoveryOrder::Discard(regions) => Order::Discard(Ids { ids: regions.into_wire() }),
             RecoveryOrder::Found(regions) => Order::Found(Regions { regions: each(regions, Into::into) }),
             RecoveryOrder::Register(stores) => Order::Register(Stores { stores: each(stores, Into::into) }),
+            RecoveryOrder::DropFeeds(ids) => Order::DropFeeds(Ids { ids }),
             RecoveryOrder::Settings(settings) => Order::Settings(Box::new((*settings).into())),
         }
     }
@@ -151,6 +152,7 @@ impl TryFrom<wire::RecoveryOrder> for RecoveryOrder {
             Order::Discard(regions) => RecoveryOrder::Discard(each(regions.ids, RegionId)),
             Order::Found(found) => RecoveryOrder::Found(all(found.regions)?),
             Order::Register(unknown) => RecoveryOrder::Register(all(unknown.stores)?),
+            Order::DropFeeds(feeds) => RecoveryOrder::DropFeeds(feeds.ids),
             Order::Settings(row) => RecoveryOrder::Settings(Box::new((*row).try_into()?)),
         })
     }

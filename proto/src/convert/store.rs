@@ -143,6 +143,8 @@ impl From<ClusterSettings> for wire::SettingsRow {
             restore_revision: settings.restore_revision,
             keyspaces: settings.keyspaces.into_iter().map(Into::into).collect(),
             restore: settings.restore.map(|open| (*open).into()),
+            feeds: Some(*settings.feeds).filter(is_set).map(Into::into),
+            change_life_millis: settings.change_life.into_wire(),
             version_life_millis: settings.version_life.into_wire(),
             safe_points: Some(*settings.safe_points).filter(is_set).map(Into::into),
             ..wire::SettingsRow::default()
@@ -210,6 +212,8 @@ impl TryFrom<wire::SettingsRow> for ClusterSettings {
             restore_revision: row.restore_revision,
             keyspaces: super::all(row.keyspaces)?,
             restore: row.restore.map(TryInto::try_into).transpose()?.map(Box::new),
+            feeds: Box::new(row.feeds.unwrap_or_default().try_into()?),
+            change_life: Field::from_wire(row.change_life_millis, "SettingsRow", "change_life_millis")?,
             version_life: Field::from_wire(row.version_life_millis, "SettingsRow", "version_life_millis")?,
             safe_points: Box::new(row.safe_points.unwrap_or_default().into()),
             replace_after: match row.replace_after_millis {
@@ -320,6 +324,8 @@ mod tests {
                 leader_zones: vec!["a".to_owned()],
                 is_trimming: true,
                 auto_region_bytes: 1 << 30,
+                feeds: Box::new(types::feed::Feeds { revision: 9, list: vec![types::feed::Feed::default()] }),
+                change_life: Some(Duration::from_secs(60)),
                 balance_by: Balancing::of(|kind| kind != Balance::Load),
                 scrub_every: Some(Duration::ZERO),
                 grants: [(
