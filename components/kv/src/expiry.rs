@@ -37,7 +37,7 @@ pub struct Removal {
 impl Search {
     #[must_use]
     pub fn new(region_id: RegionId, range: &KeyRange, expired_by: WallTime) -> Search {
-        let walk = RegionRows::new(region_id, range).walk_stored();
+        let walk = RegionRows::compared(region_id, range).walk_stored();
         Search { walk, expired_by, kept_bytes: 0, bytes_by_life: BTreeMap::new() }
     }
 

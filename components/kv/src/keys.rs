@@ -6,6 +6,8 @@
 //! | key | bytes | value |
 //! | --- | --- | --- |
 //! | session row | `63` region:8 client:8 sequence:8 | a region's: what it knows of a client's session, see [`crate::session`] |
+//! | journal head | `69` anchor | the extent of the rows under this anchor, see [`crate::journal`] |
+//! | journal row | `6a` anchor position:40 size:4 | changes of one entry |
 //! | absorbed region | `6c` `61` region:8 | the store's: the ranges that the region had before a neighbour absorbed it |
 //! | lifecycle mark | `6c` `6d` sequence:8 | the store's: the record with this sequence has taken effect (decision 0018) |
 //! | tombstone | `6c` `74` region:8 peer:8 | the store's: this peer was destroyed on this store and never returns |
@@ -13,6 +15,7 @@
 //! | archive point | `72` region:8 `64` | the timestamp up to which deletions may be archived; every peer has the same row |
 //! | fence | `72` region:8 `66` | the least owner whose restore may write; every peer has the same row |
 //! | safe point | `72` region:8 `67` | the timestamp up to which old versions may be gone; every peer has the same row |
+//! | journal state | `72` region:8 `6a` | the region's feeds, and the bounds of its journal on this store |
 //! | merge row | `72` region:8 `6d` | the region's part in a merge under way; every peer has the same row |
 //! | region state | `72` region:8 `73` | the store's: the region's descriptor and the state of its peer on this store |
 //! | placement row | `73` row key | placement's: the bytes of a row of `docs/internals/placement.md` |
@@ -24,14 +27,17 @@
 //! | status record | `79` user key ~start:8 | |
 //! | large value | `7a` user key ~start:8 | |
 //!
-//! The kind bytes are the letters `c` (clients' sessions), `l` (store-local), `r` (region-local), `s` (system), `u`
-//! (user) and `t`, `v` to `z` (transactions); the row bytes are the letters `m`, `t`, `a`, `d`, `f`, `g` and `s`. Kinds and rows that are not listed do
+//! The kind bytes are the letters `c` (clients' sessions), `i` and `j` (journals), `l` (store-local), `r` (region-local), `s` (system), `u`
+//! (user) and `t`, `v` to `z` (transactions); the row bytes are the letters `m`, `t`, `a`, `d`, `f`, `g`, `j` and `s`. Kinds and rows that are not listed do
 //! not occur. User keys are stored as they come; those of transactions come in memcomparable form. [`crate::rows`] describes the rows that regions replicate.
 
 use types::{KeyRange, PeerId, RegionId, txn::Timestamp};
 
 /// Rows of clients' sessions.
 const KIND_SESSION: u8 = b'c';
+/// Heads and rows of journals.
+pub(crate) const KIND_JOURNAL_HEAD: u8 = b'i';
+pub(crate) const KIND_JOURNAL_ROW: u8 = b'j';
 /// Rows of this store alone.
 const KIND_LOCAL: u8 = b'l';
 /// Rows of one region's peer on this store.
@@ -51,6 +57,7 @@ const ROW_TOMBSTONE: u8 = b't';
 const ROW_APPLY_STATE: u8 = b'a';
 const ROW_ARCHIVE_POINT: u8 = b'd';
 const ROW_FENCE: u8 = b'f';
+const ROW_JOURNAL_STATE: u8 = b'j';
 const ROW_MERGE: u8 = b'm';
 const ROW_REGION_STATE: u8 = b's';
 const ROW_SAFE_POINT: u8 = b'g';
@@ -78,6 +85,9 @@ pub enum Key<'a> {
     SafePoint(RegionId),
     ArchivePoint(RegionId),
     Fence(RegionId),
+    JournalState(RegionId),
+    /// A head or a row of a journal, by its whole key.
+    Journal(&'a [u8]),
     /// A row of transactions, by its user key.
     Txn(TxnRow, &'a [u8]),
     /// A placement row, by its key without the kind byte.
@@ -212,6 +222,12 @@ pub fn fence_key(region_id: RegionId) -> [u8; FIXED_LEN] {
     region_row(region_id, ROW_FENCE)
 }
 
+/// Returns the key of the row with a region's feeds and the bounds of its journal.
+#[must_use]
+pub fn journal_state_key(region_id: RegionId) -> [u8; FIXED_LEN] {
+    region_row(region_id, ROW_JOURNAL_STATE)
+}
+
 /// Returns the key of the row with the past ranges of a region that a neighbour has absorbed.
 #[must_use]
 pub fn absorbed_key(region_id: RegionId) -> [u8; FIXED_LEN] {
@@ -337,11 +353,13 @@ pub fn parse(key: &[u8]) -> Option<Key<'_>> {
                 ROW_SAFE_POINT => Some(Key::SafePoint(region_id)),
                 ROW_ARCHIVE_POINT => Some(Key::ArchivePoint(region_id)),
                 ROW_FENCE => Some(Key::Fence(region_id)),
+                ROW_JOURNAL_STATE => Some(Key::JournalState(region_id)),
                 ROW_MERGE => Some(Key::Merge(region_id)),
                 ROW_REGION_STATE => Some(Key::RegionState(region_id)),
                 _ => None,
             }
         }
+        KIND_JOURNAL_HEAD | KIND_JOURNAL_ROW => Some(Key::Journal(key)),
         KIND_SYSTEM => Some(Key::System(body)),
         KIND_USER => Some(Key::User(body)),
         _ => {

@@ -18,6 +18,7 @@
 pub mod command;
 mod error;
 pub mod expiry;
+pub mod journal;
 pub mod keys;
 pub mod limits;
 pub mod read;

@@ -85,3 +85,6 @@ pub(crate) const SAMPLE_GAP_MAX: u64 = 16;
 
 /// A step also has this many times the largest value so far, so that an outlier stands in for no others.
 pub(crate) const SAMPLE_STEP_VALUES: u64 = 32;
+
+/// The bytes at which a journal row ends. A watch reads whole rows, so this bounds a page unless one value is larger.
+pub(crate) const JOURNAL_ROW_BYTES: usize = 64 << 10;

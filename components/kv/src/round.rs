@@ -4,14 +4,19 @@ use std::{
     collections::BTreeMap,
     hash::BuildHasher,
     ops::{Bound, ControlFlow},
+    sync::Arc,
 };
 
 use bytes::Bytes;
 use engine::{KvBatch, KvEngine, KvOp};
 use foldhash::fast::RandomState;
 use hashbrown::HashTable;
+use types::{feed::Feeds, txn::Timestamp};
 
-use crate::keys::FIXED_LEN;
+use crate::{keys::FIXED_LEN, txn::codec::Value};
+
+/// The key, the commit timestamp and the value of a new version.
+pub(crate) type Commit = (Bytes, Timestamp, Option<Value>);
 
 /// The writes of all regions in one apply round, which become one write to the engine.
 ///
@@ -26,6 +31,9 @@ pub struct Round {
     overlay: Overlay,
     /// The bytes that the steps of transactions in the present entry have written.
     pub(crate) moved_bytes: usize,
+    /// The feeds of the present entry's region, and the commits of their keys that the journal has not taken yet.
+    pub(crate) feeds: Option<Arc<Feeds>>,
+    pub(crate) commits: Vec<Commit>,
     /// Room for the engine key of a read.
     pub(crate) key: Vec<u8>,
     /// Room to encode a row, for all regions.
@@ -75,6 +83,8 @@ impl Round {
     /// Begins an entry. Peers cut their rounds differently, so a bound that decides an outcome counts from here.
     pub fn begin_entry(&mut self) {
         self.moved_bytes = 0;
+        self.feeds = None;
+        self.commits.clear();
         self.remembered.clear();
     }
 

@@ -22,6 +22,8 @@ fn encode(key: Key<'_>) -> Vec<u8> {
         Key::Merge(region_id) => keys::merge_key(region_id).into(),
         Key::RegionState(region_id) => keys::region_state_key(region_id).into(),
         Key::ArchivePoint(region_id) => keys::archive_point_key(region_id).into(),
+        Key::JournalState(region_id) => keys::journal_state_key(region_id).into(),
+        Key::Journal(key) => key.to_vec(),
         Key::Fence(region_id) => keys::fence_key(region_id).into(),
         Key::SafePoint(region_id) => keys::safe_point_key(region_id).into(),
         Key::Txn(row, key) => row.key(key),

@@ -8,6 +8,7 @@ mod bounds;
 mod compare_and_swap;
 mod delete;
 mod delete_range;
+mod feeds;
 pub mod fence;
 mod invalid;
 mod placement;
@@ -132,6 +133,7 @@ fn with_handler<'a, T>(command: &'a Command, visit: impl FnOnce(&dyn Handler<'a>
         Command::DeleteRange { range } => visit(&delete_range::DeleteRange(range)),
         Command::CompareAndSwap(swap) => visit(&compare_and_swap::Swap(swap)),
         Command::Fence { range, least_owner } => visit(&fence::Fence { range, least_owner: *least_owner }),
+        Command::Feeds(_) => visit(&feeds::Feeds),
         Command::Txn(command) => visit(&txn::Step(command)),
         Command::Placement(txn) => visit(&placement::Transaction(txn)),
         Command::RemoveExpired { range, expired_by } => {

@@ -4,6 +4,7 @@ use types::RegionId;
 
 use super::RowKind;
 use crate::{
+    journal,
     keys::{self, TxnRow},
     value,
 };
@@ -20,7 +21,13 @@ macro_rules! txn_kind {
     };
 }
 
+/// The kinds whose rows are equal on all replicas. Each store trims its journals by itself.
+pub(super) const COMPARED: &[RowKind] = ALL.split_at(3).1;
+
 pub(super) const ALL: &[RowKind] = &[
+    JOURNAL_STATE,
+    JOURNAL_HEAD,
+    JOURNAL_ROW,
     SESSION,
     ARCHIVE_POINT,
     FENCE,
@@ -35,6 +42,27 @@ pub(super) const ALL: &[RowKind] = &[
     txn_kind!(Value),
     txn_kind!(Archived),
 ];
+
+const JOURNAL_STATE: RowKind = RowKind {
+    range: |region_id, _| {
+        (region_id != RegionId::PLACEMENT).then(|| keys::single_range(keys::journal_state_key(region_id)))
+    },
+    ..MERGE
+};
+
+const JOURNAL_HEAD: RowKind = RowKind {
+    range: |region_id, range| {
+        (region_id != RegionId::PLACEMENT).then(|| journal::range_of(keys::KIND_JOURNAL_HEAD, range))
+    },
+    ..MERGE
+};
+
+const JOURNAL_ROW: RowKind = RowKind {
+    range: |region_id, range| {
+        (region_id != RegionId::PLACEMENT).then(|| journal::range_of(keys::KIND_JOURNAL_ROW, range))
+    },
+    ..MERGE
+};
 
 /// The sessions of a region's clients. Apply removes the old rows.
 const SESSION: RowKind = RowKind {

@@ -74,6 +74,12 @@ impl RegionRows {
         RegionRows::of_kinds(kinds::ALL, region_id, range)
     }
 
+    /// Returns those rows of a region that are equal on all its replicas.
+    #[must_use]
+    pub fn compared(region_id: RegionId, range: &KeyRange) -> RegionRows {
+        RegionRows::of_kinds(kinds::COMPARED, region_id, range)
+    }
+
     /// Returns a region's rows of these kinds.
     ///
     /// # Panics

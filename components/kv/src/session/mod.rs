@@ -374,6 +374,7 @@ fn effect_of(command: &Command) -> Outcome {
         | Command::BatchDelete { .. }
         | Command::DeleteRange { .. }
         | Command::Fence { .. }
+        | Command::Feeds(_)
         | Command::RemoveExpired { .. } => Outcome::Done,
     }
 }

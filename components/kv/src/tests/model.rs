@@ -133,7 +133,9 @@ impl Model {
                     Outcome::Done
                 })
             }
-            Command::Placement(_) | Command::Fence { .. } | Command::Txn(_) => unreachable!("not generated"),
+            Command::Placement(_) | Command::Fence { .. } | Command::Feeds(_) | Command::Txn(_) => {
+                unreachable!("not generated")
+            }
         }
     }
 

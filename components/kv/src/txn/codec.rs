@@ -19,7 +19,7 @@ use types::txn::{Lock, LockKind, Timestamp};
 use crate::{keys::TxnRow, value::Malformed};
 
 const CUT_SHORT: Malformed = Malformed { reason: "the row of a transaction is truncated" };
-pub(super) const NO_VALUE: Malformed = Malformed { reason: "the row of a large value is missing" };
+pub(crate) const NO_VALUE: Malformed = Malformed { reason: "the row of a large value is missing" };
 const UNKNOWN_BYTE: Malformed = Malformed { reason: "the row of a transaction has an unknown flag" };
 
 const LOCK_KINDS: [LockKind; 4] = [LockKind::Put, LockKind::Delete, LockKind::Keep, LockKind::Pessimistic];
@@ -175,6 +175,13 @@ impl LockRow {
     /// Returns the commit timestamp, if the lock itself knows it.
     pub(super) fn commit_ts(&self) -> Option<Timestamp> {
         self.is_committed.then_some(self.lock.min_commit_ts)
+    }
+
+    /// Returns the least timestamp at which the lock can become a change of its key.
+    #[must_use]
+    pub fn least_change_ts(&self) -> Option<Timestamp> {
+        matches!(self.lock.kind, LockKind::Put | LockKind::Delete)
+            .then(|| self.lock.min_commit_ts.max(self.max_ts.max(self.lock.start_ts).next()))
     }
 
     /// Returns the bytes before the value.

@@ -15,6 +15,7 @@ use crate::{
     command::Scope,
     keys::{self, FIXED_LEN, TxnRow},
     limits::{INLINE_VALUE_BYTES_MAX, MOVED_BYTES_MAX},
+    round::Commit,
     value::Malformed,
 };
 
@@ -30,6 +31,8 @@ pub(super) struct Rows<'a> {
     changes: BTreeMap<Vec<u8>, Option<(Vec<u8>, Bytes)>>,
     /// Version 2 counts only the values that commits move.
     moved_bytes: usize,
+    /// Those of keys in a feed.
+    commits: Vec<Commit>,
 }
 
 /// The end of a transaction on one key.
@@ -51,7 +54,15 @@ pub fn find_holder(engine: &dyn KvEngine, key: &[u8]) -> Option<Timestamp> {
 impl<'a> Rows<'a> {
     pub(super) fn new(scope: &Scope<'_>, engine: &'a dyn KvEngine, round: &'a mut Round) -> Rows<'a> {
         let (region_id, has_heads) = (scope.region_id, scope.version.has(Feature::LockHeads));
-        Rows { region_id, engine, round, has_heads, changes: BTreeMap::new(), moved_bytes: 0 }
+        Rows {
+            region_id,
+            engine,
+            round,
+            has_heads,
+            changes: BTreeMap::new(),
+            moved_bytes: 0,
+            commits: Vec::new(),
+        }
     }
 
     pub(super) fn lock(&mut self, key: &[u8]) -> Result<Option<LockRow>> {
@@ -207,6 +218,12 @@ impl<'a> Rows<'a> {
         assert!(commit_ts > start_ts, "T4: a commit lies above its start");
         assert!(commit_ts >= lock.min_commit_ts, "T6: a commit respects the least timestamp of its lock");
         assert!(commit_ts > max_ts, "T15: no version appears below a read");
+        if lock.kind != LockKind::Keep && self.round.feeds.as_ref().is_some_and(|feeds| feeds.has_key(key)) {
+            if let Some(Value::Apart { size_bytes, .. }) = value {
+                self.moved_bytes += size_bytes as usize;
+            }
+            self.commits.push((key.clone(), commit_ts, value.clone()));
+        }
         let version = Version { commit_ts, start_ts, written_ts, value };
         if !self.has_heads {
             let values = newest.iter().chain([&version]).flat_map(|it| &it.value);
@@ -267,6 +284,7 @@ impl<'a> Rows<'a> {
     /// Adds the changes to the round.
     pub(super) fn write(self) {
         self.round.moved_bytes += self.moved_bytes;
+        self.round.commits.extend(self.commits);
         let batch = self.round.batch_mut();
         for (key, value) in self.changes {
             match value {
