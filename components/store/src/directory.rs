@@ -33,6 +33,11 @@ impl RegionDirectory {
         self.ranges.read().held.find(key).map(|region| region.id)
     }
 
+    /// Returns the regions with keys of a range, ascending.
+    pub(crate) fn overlapping(&self, range: &KeyRange) -> Vec<Arc<Region>> {
+        self.ranges.read().held.overlapping(range).cloned().collect()
+    }
+
     /// Returns whether one of the regions has a peer on another store.
     pub(crate) fn shares_with(&self, store: StoreId) -> bool {
         self.ranges.read().shared_counts.get(&store).is_some_and(|count| *count > 0)

@@ -14,7 +14,7 @@
 //!   │ one batch a round      │              │ workers    │
 //!   └────────────────────────┘              └────────────┘
 //!   beside them: liveness (store heartbeats), snapshot (transfers), upkeep (flush, free space), sizer (counts regions),
-//!   remover (expired values), collector (old versions), scrubber (digests), disk readers (reads that take long)
+//!   remover (expired values), collector (old versions), scrubber (digests), journal (watches), disk readers (reads that take long)
 //! ```
 //!
 //! It must not know the number of threads, nor that gRPC, RocksDB or tokio's runtime exist: the ports hide them.
@@ -59,6 +59,7 @@ mod handle;
 mod health;
 mod isolate;
 mod job;
+mod journal;
 mod lease;
 mod ledger;
 mod limits;

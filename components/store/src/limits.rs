@@ -673,3 +673,33 @@ pub(crate) const BACKGROUND_WINDOW: Duration = Duration::from_secs(5);
 
 /// Different errors about damage that a store remembers. It finds the files of later ones again after their repair.
 pub(crate) const DAMAGE_ERRORS_MAX: usize = 64;
+
+/// The interval at which a store with feeds fetches a timestamp. The timestamp of a raw change is about this much too early.
+pub(crate) const JOURNAL_CLOCK_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The interval at which such a store looks for regions that lack a feed, and for journals to trim.
+pub(crate) const JOURNAL_LOOK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The regions to which one look proposes the list of feeds. Each of them wakes.
+pub(crate) const FEED_PROPOSALS_MAX: usize = 2_048;
+
+/// The most bytes in a region's journal, so that its snapshots still end ...
+pub(crate) const JOURNAL_BYTES_MAX: u64 = 256 << 20;
+/// ... and the part of a store's space that all journals may take.
+pub(crate) const JOURNALS_DISK_PART: u64 = 10;
+
+/// The part of its life or size by which a journal is trimmed at once, because each range deletion empties the write buffers.
+pub(crate) const TRIM_PART: u32 = 8;
+
+/// The rows that one look counts, and the anchors that it trims. Watches wait for the first, and writes for the second.
+pub(crate) const TRIM_ROWS_MAX: usize = 32_768;
+pub(crate) const TRIMS_MAX: usize = 128;
+
+/// The pause before the next look if work is left, and before a call looks for a confirmed leadership again.
+pub(crate) const JOURNAL_PAUSE: Duration = Duration::from_millis(50);
+
+/// The longest wait of a watch's call, for a change or for that confirmation. It is also the interval of an idle watch's marks.
+pub(crate) const JOURNAL_WAIT_MAX: Duration = Duration::from_secs(1);
+
+/// The calls that wait for a change. Each apply round with changes passes over them.
+pub(crate) const JOURNAL_WAITERS_MAX: usize = 4_096;

@@ -29,7 +29,10 @@ use crate::{
         state::{fence::Fence, own::OwnHealth},
         worker::Liveness,
     },
-    job::{collector::Collector, expiry::Remover, scrub::Scrubber, sizer::Sizer, upkeep::Upkeep},
+    job::{
+        collector::Collector, expiry::Remover, journal::JournalWorker, scrub::Scrubber, sizer::Sizer,
+        upkeep::Upkeep,
+    },
     ledger::Ledger,
     log_writer::LogWriter,
     mail::ApplyMail,
@@ -71,7 +74,7 @@ impl Store {
             + config.apply_worker_count
             + config.read_worker_count
             + config.disk_reader_count
-            + 8
+            + 9
     }
 
     /// Opens a store whose engines are open and whose run has begun ([`crate::disk::bootstrap::start`]). Its actors have the
@@ -145,6 +148,7 @@ fn share(
         remover: Mailbox::new(id(), Arc::clone(scheduler)),
         collector: Mailbox::new(id(), Arc::clone(scheduler)),
         scrubber: Mailbox::new(id(), Arc::clone(scheduler)),
+        journal: Mailbox::new(id(), Arc::clone(scheduler)),
         disk_readers: DiskReaders::new(
             (0..config.disk_reader_count).map(|_| Mailbox::new(id(), Arc::clone(scheduler))).collect(),
         ),
@@ -180,6 +184,7 @@ fn share(
         hold: Arc::default(),
         pins: Arc::default(),
         txns: Arc::default(),
+        journals: Arc::default(),
         last_record: AtomicU64::new(last_record),
     };
     Arc::new(shared)
@@ -318,6 +323,7 @@ fn make_actors(
     actors.push(Box::new(Actor::new("collector", Arc::clone(&router.collector), collector)));
     let scrubber = Scrubber::new(shared);
     actors.push(Box::new(Actor::new("scrubber", Arc::clone(&router.scrubber), scrubber)));
+    actors.push(Box::new(Actor::new("journal", Arc::clone(&router.journal), JournalWorker::new(shared))));
     for (at, mailbox) in router.disk_readers.mailboxes.iter().enumerate() {
         let reader = DiskReader::new(shared, at);
         actors.push(Box::new(Actor::new(format!("disk-read-{at}"), Arc::clone(mailbox), reader)));

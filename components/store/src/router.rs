@@ -13,8 +13,8 @@ use crate::{
     error::Error,
     limits::LONG_READS_MAX,
     mail::{
-        ApplyMail, Assigned, CollectorMail, Hashing, LivenessMail, LogTask, LongRead, OperationMail,
-        RaftMail, RemoverMail, SizeMail, SnapshotMail, UpkeepMail,
+        ApplyMail, Assigned, CollectorMail, Hashing, JournalMail, LivenessMail, LogTask, LongRead,
+        OperationMail, RaftMail, RemoverMail, SizeMail, SnapshotMail, UpkeepMail,
     },
     message::{SleepMessage, SleepOffer, Sleeper, SupportMessage},
     request::read::{ConfirmedRead, ReadMail},
@@ -36,6 +36,7 @@ pub(crate) struct Router {
     pub(crate) remover: Arc<Mailbox<RemoverMail>>,
     pub(crate) collector: Arc<Mailbox<CollectorMail>>,
     pub(crate) scrubber: Arc<Mailbox<Box<Hashing>>>,
+    pub(crate) journal: Arc<Mailbox<JournalMail>>,
 }
 
 impl Router {

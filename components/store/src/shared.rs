@@ -21,6 +21,7 @@ use crate::{
     directory::RegionDirectory,
     disk::{reclaim::Reclaiming, version::ActiveVersion},
     health::state::{fence::Fence, own::OwnHealth, witness::Witnesses},
+    journal::Journals,
     ledger::Ledger,
     load::Loads,
     message::SupportEpoch,
@@ -58,6 +59,7 @@ pub(crate) struct Shared {
     pub(crate) hold: Arc<Hold>,
     pub(crate) pins: Arc<Pins>,
     pub(crate) txns: Arc<Txns>,
+    pub(crate) journals: Arc<Journals>,
     pub(crate) background: Arc<Background>,
     /// The end of the promises that the run before may have given. It binds peers that begin later, too.
     pub(crate) vote_not_before: Instant,

@@ -92,6 +92,9 @@ metrics! {
     BACKUP_HOLDS = "sheaf_backup_holds_total", Counter, [], "Attempts to take a consistent cut for a backup. Each pauses writes for at most 1.5 s.";
     BACKUP_LAST_SECONDS = "sheaf_backup_last_timestamp_seconds", Gauge, [], "Point in time of the cluster's last backup, in seconds since 1970; 0 if there is none.";
     BACKUP_OVERDUE = "sheaf_backup_overdue", Gauge, [], "Set to 1 if backup_max_age is set, and the last backup is older or missing.";
+    BACKUP_LAG = "sheaf_backup_lag_seconds", Gauge, [], "Age of the newest changes that `backup follow` has reported as saved; 0 without a continuous backup. It reports every 30 seconds.";
+    JOURNAL_BYTES = "sheaf_journal_bytes", Gauge, [], "Bytes of changes that the store's replicas keep for feeds.";
+    WATCHES = "sheaf_watches", Gauge, [], "Watches that this store serves.";
     BACKUP_PINS = "sheaf_backup_pins", Gauge, [], "Engine snapshots that the store keeps for backups, restores and exports.";
     RESTORE_OPEN = "sheaf_restore_open", Gauge, [], "Set to 1 while a restore has begun and not ended.";
     TXN_LOCK_REQUESTS = "sheaf_txn_lock_requests_total", Counter, [], "Prewrites and requests for pessimistic locks that this store has decided as a leader.";

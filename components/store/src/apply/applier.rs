@@ -14,12 +14,13 @@ use kv::{
     session::ForgottenReset,
 };
 use types::{
-    ClusterVersion, Digest, DigestCommand, Entry, EntryKind, Feature, Index, Instant, LogPosition, Outcome,
-    Region, RegionId, RegionSize, Token, WallTime,
+    ClusterVersion, Command, Digest, DigestCommand, Entry, EntryKind, Feature, Index, Instant, LogPosition,
+    Outcome, Region, RegionId, RegionSize, Request, Token, WallTime,
 };
 
 use super::{
     effects::Effects,
+    journal::Journal,
     operations::{AppliedOperations, successors},
     sessions::OpenSessions,
     size::Sizing,
@@ -44,6 +45,7 @@ pub(crate) struct Applier {
     pub(crate) sizing: Option<Box<Sizing>>,
     /// `None` until a client's session is needed.
     pub(super) sessions: Option<Box<OpenSessions>>,
+    pub(super) journal: Option<Box<Journal>>,
     pub(crate) view: Arc<RegionView>,
     /// True if the descriptor has changed since it was published.
     pub(crate) is_region_changed: bool,
@@ -100,7 +102,7 @@ impl Applier {
         view.update(|view| view.set_region_clock(state.region_clock));
         // Peer, view and directory share one copy of the descriptor.
         let known = view.region().filter(|known| **known == row.region);
-        Ok(Applier {
+        let mut applier = Applier {
             operations: AppliedOperations::load(&row, engine)?,
             region: known.unwrap_or_else(|| Arc::new(row.region)),
             sizing: None,
@@ -110,7 +112,10 @@ impl Applier {
             is_region_changed: true,
             is_halted: false,
             waiting: None,
-        })
+            journal: None,
+        };
+        applier.load_journal(|key| engine.get(key))?;
+        Ok(applier)
     }
 
     pub(crate) fn region_id(&self) -> RegionId {
@@ -237,28 +242,25 @@ impl Applier {
         let has_session = command.requests.iter().any(|request| request.session.is_some());
         let token = Token::new(&self.region, self.state.position);
         round.begin_entry();
+        let (region, mut capture) = (Arc::clone(&self.region), self.begin_capture(round));
         for request in command.requests {
             let scope = Scope {
                 region_id: self.region_id(),
-                range: &self.region.range,
+                range: &region.range,
                 term,
                 time,
                 version: command.version,
                 min_commit_ts: command.min_commit_ts,
             };
-            let before = self.state.size.begin(round.batch());
-            let result = match (fence::check(request.owner, scope.region_id, engine, round), &request.session)
-            {
-                (Err(error), _) => Err(error),
-                (Ok(()), None) => fence::apply(&request, &scope, engine, round),
-                (Ok(()), Some(stamp)) => {
-                    let sessions =
-                        OpenSessions::of(self.region.id, &mut self.sessions, engine, &mut effects.sessions)?;
-                    sessions.apply(stamp, &request.command, &scope, engine, round)
-                }
+            let result = if capture.as_ref().is_some_and(|it| it.lacks_timestamp(&request.command, &scope)) {
+                // Every client repeats its request after this error.
+                Err(Error::StaleTerm)
+            } else {
+                self.apply_request(&request, &scope, engine, round, effects)?
             };
-            self.state.size.note(&request.command, time.present, before, round.batch());
-            let result = self.to_answer(result, engine, round)?;
+            if let Some(capture) = &mut capture {
+                capture.note(&request.command, &scope, engine, round)?;
+            }
             if let Some(responder) = responders.next() {
                 effects.answer(self.region.id, request, result, responder, token);
             }
@@ -268,7 +270,33 @@ impl Applier {
                 OpenSessions::of(self.region.id, &mut self.sessions, engine, &mut effects.sessions)?;
             sessions.end_entry(command.session_horizon, round);
         }
-        Ok(())
+        Ok(capture.map_or(Ok(()), |capture| self.end_capture(capture, engine, round, effects))?)
+    }
+
+    #[inline]
+    fn apply_request(
+        &mut self,
+        request: &Request,
+        scope: &Scope<'_>,
+        engine: &dyn KvEngine,
+        round: &mut kv::Round,
+        effects: &mut Effects,
+    ) -> std::result::Result<Result<Outcome>, ApplyError> {
+        let before = self.state.size.begin(round.batch());
+        let result = match (fence::check(request.owner, scope.region_id, engine, round), &request.session) {
+            (Err(error), _) => Err(error),
+            (Ok(()), None) => fence::apply(request, scope, engine, round),
+            (Ok(()), Some(stamp)) => {
+                let sessions =
+                    OpenSessions::of(self.region.id, &mut self.sessions, engine, &mut effects.sessions)?;
+                sessions.apply(stamp, &request.command, scope, engine, round)
+            }
+        };
+        self.state.size.note(&request.command, scope.time.present, before, round.batch());
+        if let (Command::Feeds(feeds), Ok(_)) = (&request.command, &result) {
+            self.set_feeds(feeds, engine, round, effects)?;
+        }
+        self.to_answer(result, engine, round)
     }
 
     fn on_first_command(&mut self, version: ClusterVersion) {

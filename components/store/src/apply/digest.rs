@@ -32,7 +32,7 @@ impl Applier {
             files: parts.kv.file_reader().filter(|_| !skips_files),
             due_at: Instant::ZERO,
             unread: rows.ranges().cloned().collect(),
-            walk: rows.walk_live(time),
+            walk: RegionRows::compared(region_id, &self.region.range).walk_live(time),
             hasher: Xxh3::new(),
         }));
     }

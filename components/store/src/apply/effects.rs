@@ -3,10 +3,11 @@
 //! The result of a command is known before its batch is written, but a client that got it then could miss its own write. So
 //! answers, waiting reads and notices gather here, and leave after the write.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use types::{
-    Command, LogPosition, Outcome, RegionId, Request, Token,
+    Command, LogPosition, Outcome, Region, RegionId, Request, Token,
+    feed::Position,
     txn::{KeyError, Timestamp, TxnCommand, TxnOutcome},
 };
 
@@ -36,6 +37,9 @@ pub(crate) struct Effects {
     pub(super) attempts: Vec<(RegionId, Timestamp, Attempt)>,
     /// They end when the batch is written.
     pub(super) claims: Vec<Claim>,
+    /// The last journal row of each entry with changes.
+    pub(super) journal_rows: Vec<(Arc<Region>, Position)>,
+    pub(super) has_new_journal: bool,
     pub(crate) reads: Vec<(RegionId, ConfirmedRead)>,
     /// Region commands that were reached.
     pub(crate) reached: Vec<(RegionId, LogPosition, ReachedCommand)>,

@@ -9,6 +9,7 @@ pub(crate) mod catch_up;
 mod digest;
 mod effects;
 mod expiry;
+mod journal;
 mod lock_waits;
 mod operations;
 mod sessions;
@@ -34,9 +35,10 @@ use crate::{
     error::Error,
     health::state::own::OwnHealth,
     isolate::Isolator,
+    journal::Journals,
     ledger::Ledger,
     load::Loads,
-    mail::{AppliedNotice, ApplyMail, CommittedEntries, OperationMail, RaftMail},
+    mail::{AppliedNotice, ApplyMail, CommittedEntries, JournalMail, OperationMail, RaftMail},
     ports::PlacementClient,
     router::Router,
     shared::{Shared, parts},
@@ -53,6 +55,7 @@ parts! {
     damage: Damage,
     directory: RegionDirectory,
     health: OwnHealth,
+    journals: Journals,
     kv: dyn KvEngine,
     ledger: Ledger,
     loads: Loads,
@@ -102,6 +105,9 @@ impl Worker for ApplyWorker {
         self.lock_waits.expire(self.now, &self.parts);
         self.retry_postponed_counts();
         self.begin_due_searches();
+        if std::mem::take(&mut self.effects.has_new_journal) {
+            self.parts.router.journal.send(JournalMail::Opened);
+        }
     }
 
     fn deadline(&self) -> Option<Instant> {
@@ -148,6 +154,7 @@ impl ApplyWorker {
             ApplyMail::Removed(removed) => self.pass_to_trash(removed),
             ApplyMail::Measured { region_id, measured } => self.on_measured(region_id, measured),
             ApplyMail::Searched { region_id, result } => self.on_searched(region_id, result),
+            ApplyMail::Trim(trims) => self.trim(trims),
             ApplyMail::Queue(request) => {
                 let (key, admitted) = *request;
                 let region_id = admitted.proposal.context.region_id;
@@ -205,7 +212,10 @@ impl ApplyWorker {
         let Some(view) = self.parts.views.find(region_id) else { return };
         let loaded = Applier::load(region_id, &*self.parts.kv, view);
         match loaded {
-            Ok(applier) => drop(self.regions.insert(region_id, Box::new(applier))),
+            Ok(applier) => {
+                self.effects.has_new_journal |= applier.journal.is_some();
+                self.regions.insert(region_id, Box::new(applier));
+            }
             Err(error) => self.fail(region_id, "load the rows", &error),
         }
     }
@@ -265,6 +275,7 @@ impl ApplyWorker {
         }
         // 5. Answers.
         self.effects.claims.clear();
+        self.parts.journals.on_written(&std::mem::take(&mut self.effects.journal_rows));
         let applied = self.parts.clock.monotonic();
         for (times, count) in std::mem::take(&mut self.effects.timed) {
             self.parts.stages.record(times, applied, count);

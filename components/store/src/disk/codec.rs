@@ -1,8 +1,10 @@
 //! The rows that a region keeps beside its data, and the payloads of its log, as bytes. The only file of this crate
 //! that knows protobuf.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
-use engine::DiskAction;
+use engine::{DiskAction, KvBatch};
 use kv::keys;
 pub(crate) use proto::convert::{
     Error as Malformed, check_command, decode_command, decode_region_command, encode_command,
@@ -15,6 +17,7 @@ use types::{
 };
 
 use crate::{
+    journal::JournalState,
     merge_part::MergePart,
     size::{Expiring, SizeEstimate},
 };
@@ -74,6 +77,36 @@ impl MergePart {
     ) -> engine::Result<Option<MergePart>> {
         let row = get(&keys::merge_key(region_id))?;
         row.map(|row| decode_merge_part(region_id, &row)).transpose()
+    }
+}
+
+impl JournalState {
+    /// Reads the row, like [`RegionRow::read`].
+    pub(crate) fn read(
+        region_id: RegionId,
+        get: impl FnOnce(&[u8]) -> engine::Result<Option<Bytes>>,
+    ) -> engine::Result<Option<JournalState>> {
+        let decode = |row: Bytes| -> Result<JournalState, Malformed> {
+            let row = disk::JournalState::decode(row)?;
+            Ok(JournalState {
+                feeds: Arc::new(row.feeds.unwrap_or_default().try_into()?),
+                floor: row.floor.unwrap_or_default().try_into()?,
+                origin_key: row.origin_key,
+                inherited: row.inherited.unwrap_or_default().try_into()?,
+            })
+        };
+        let row = get(&keys::journal_state_key(region_id))?;
+        row.map(decode).transpose().map_err(|error| damaged(region_id, "journal", &text(error)))
+    }
+
+    pub(crate) fn write(&self, region_id: RegionId, batch: &mut KvBatch) {
+        let row = disk::JournalState {
+            feeds: Some((*self.feeds).clone().into()),
+            floor: Some(self.floor.into()),
+            origin_key: self.origin_key.clone(),
+            inherited: Some(self.inherited.into()),
+        };
+        batch.put(&[&keys::journal_state_key(region_id)], &[&row.encode_to_vec()]);
     }
 }
 

@@ -3,6 +3,7 @@
 mod cut;
 mod disk;
 mod health;
+mod journal;
 mod restore;
 pub(crate) mod time;
 mod txn;

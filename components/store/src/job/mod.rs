@@ -2,6 +2,7 @@
 
 pub(crate) mod collector;
 pub(crate) mod expiry;
+pub(crate) mod journal;
 pub(crate) mod scrub;
 pub(crate) mod sizer;
 pub(crate) mod upkeep;

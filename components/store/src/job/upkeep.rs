@@ -19,6 +19,7 @@ use crate::{
         space::{Space, margin},
         version::ActiveVersion,
     },
+    journal::Journals,
     ledger::{Account, Ledger},
     limits::{
         DISK_CHECK_INTERVAL, DISK_CHECK_INTERVAL_LOW, FLUSH_INTERVAL, ROOM_WINDOW, SLOWING_WARNING_INTERVAL,
@@ -36,6 +37,7 @@ parts! {
     clock: dyn Clock,
     config: Config,
     damage: Damage,
+    journals: Journals,
     kv: dyn KvEngine,
     ledger: Ledger,
     log: dyn LogEngine,
@@ -189,6 +191,7 @@ impl Upkeep {
         self.working_bytes[0] = self.working_bytes[0].max(working_bytes);
         if is_full != before.is_full() {
             self.parts.background.set_space_scarce(is_full);
+            self.parts.journals.is_disk_full.store(is_full, Ordering::Relaxed);
             let news = if is_full {
                 "is full: free up space on it, or drain the store"
             } else {

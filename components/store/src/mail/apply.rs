@@ -1,6 +1,7 @@
 //! The mail of an apply worker.
 
 use bytes::Bytes;
+use kv::journal::Trim;
 use types::{Entry, Index, LogPosition, Outcome, RegionId, Term, WallTime, txn::KeyWait};
 
 use super::operation::{Effect, RemovedPeer};
@@ -29,6 +30,8 @@ pub(crate) enum ApplyMail {
     Measured { region_id: RegionId, measured: Option<Box<Measured>> },
     /// A search for expired values has ended. The result is the time of the next one, if one is needed.
     Searched { region_id: RegionId, result: crate::error::Result<Option<WallTime>> },
+    /// The oldest rows of these regions' journals go.
+    Trim(Vec<(RegionId, Trim)>),
     /// A request for locks queues behind an older transaction that waits for this key.
     Queue(Box<(Bytes, Admitted)>),
     /// Placement has found that a request's wait for a lock is a deadlock.

@@ -2,12 +2,16 @@
 
 use engine::{FileReader, KvSnapshot, LifecycleRecord};
 use kv::{keys::EngineRange, rows::Walk};
-use types::{ClusterVersion, Digest, Instant, KeyRange, RegionId};
+use types::{
+    ClusterVersion, Digest, Instant, KeyRange, RegionId,
+    feed::{JournalAnswer, JournalCall},
+};
 use xxhash_rust::xxh3::Xxh3;
 
 use super::operation::RemovedPeer;
 use crate::{
     error::Result,
+    ledger::Reservation,
     message::DeadRows,
     request::{
         Responder,
@@ -58,6 +62,24 @@ pub(crate) enum CollectorMail {
     Passed(DeadRows),
     /// The number of marks that a removal has named; `None`: it has failed.
     Removed(Option<usize>),
+}
+
+/// Mail of the journal worker.
+pub(crate) enum JournalMail {
+    /// The list of feeds has changed.
+    Look,
+    /// A region has got a journal, perhaps of a feed that is gone.
+    Opened,
+    /// Placement has answered the question for a timestamp.
+    Timestamp(Option<u64>),
+    Call(Box<JournalRequest>),
+}
+
+pub(crate) struct JournalRequest {
+    pub(crate) call: JournalCall,
+    pub(crate) arrived: Instant,
+    pub(crate) responder: Responder<JournalAnswer>,
+    pub(crate) _room: Reservation,
 }
 
 /// The rows of a peer at a digest's command, and the hash of those that have been read.

@@ -14,7 +14,7 @@ pub use self::liveness::Unreachable;
 pub(crate) use self::{
     apply::{ApplyMail, CommittedEntries, InFlight, Measured},
     disk::{Assigned, LogTask, LongRead},
-    job::{CollectorMail, Hashing, RemoverMail, SizeMail, UpkeepMail},
+    job::{CollectorMail, Hashing, JournalMail, JournalRequest, RemoverMail, SizeMail, UpkeepMail},
     liveness::{LivenessMail, SleepChange},
     merge::{AbsorbDraft, FreezeRequest, Merge, MergeStage},
     operation::{Closing, DestroyStage, Effect, Isolation, OperationMail, ReachedCommand, RemovedPeer},

@@ -55,6 +55,7 @@ mod create;
 mod destroy;
 mod hooks;
 mod host;
+mod journal;
 mod merge;
 mod propose;
 pub(crate) mod quarantine;

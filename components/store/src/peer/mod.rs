@@ -72,6 +72,8 @@ pub(crate) struct Peer {
     /// True while the worker has this peer among those with a log to truncate.
     is_log_noted: bool,
     requests: Option<Box<Requests>>,
+    /// The number of the tenure in which `max_ts` was raised to a new timestamp of placement. It outlasts a sleep.
+    max_ts_raised_in: u64,
     operations: Operations,
     contact: LastHeard,
     /// The last report of this leadership to placement.
@@ -166,6 +168,7 @@ impl Peer {
             replicated_index: Index(0),
             is_log_noted: false,
             requests: None,
+            max_ts_raised_in: 0,
             operations: Operations::new(start.last_command),
             contact: LastHeard::new(now),
             reported: None,

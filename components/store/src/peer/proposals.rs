@@ -53,8 +53,6 @@ pub(crate) struct Proposals {
     settles_by: Option<Instant>,
     /// For the next entry, if the region still has this epoch then: a merge brings other forgotten sessions.
     forgotten_reset: Option<(ForgottenReset, Epoch)>,
-    /// The tenure in which `max_ts` was raised to a new timestamp of placement.
-    max_ts_raised_in: Option<Tenure>,
 }
 
 /// Writes that share an entry.
@@ -185,13 +183,20 @@ impl Peer {
 
     /// Returns whether `max_ts` covers every read that any leader has answered for the region's keys.
     pub(crate) fn may_choose_commit_ts(&self) -> bool {
-        let raised_in = self.requests.as_ref().and_then(|requests| requests.proposals.max_ts_raised_in);
-        raised_in.is_some() && raised_in == self.tenure()
+        self.tenure().is_some_and(|tenure| tenure.number() == self.max_ts_raised_in)
+    }
+
+    /// Returns whether one of these requests needs a timestamp for the journal.
+    pub(crate) fn has_raw_changes(&self, requests: &[Request]) -> bool {
+        let journal = self.view.read(|view| view.journal.clone());
+        journal.is_some_and(|it| {
+            requests.iter().any(|request| kv::journal::needs_timestamp(&request.command, &it.feeds))
+        })
     }
 
     /// Notes that `max_ts` covers a timestamp that was asked for in this tenure.
     pub(crate) fn on_max_ts_raised(&mut self, tenure: Tenure) {
-        self.requests.get_or_insert_default().proposals.max_ts_raised_in = Some(tenure);
+        self.max_ts_raised_in = tenure.number();
     }
 
     /// Returns the reset that the next entry carries.
@@ -297,7 +302,8 @@ impl Peer {
         let index = self.group.last().index.next();
         let needs_max_ts =
             requests.iter().any(|request| request.command.txn().is_some_and(TxnCommand::needs_max_ts));
-        if needs_max_ts {
+        let newest_ts = self.has_raw_changes(&requests).then(|| Timestamp(shared.health.newest_timestamp()));
+        if needs_max_ts || newest_ts.is_some() {
             if !self.may_choose_commit_ts() {
                 // A split or a merge has come while they waited. Every client repeats its request after this error.
                 return responders.into_iter().for_each(|responder| responder.reply(Err(Error::StaleTerm)));
@@ -312,7 +318,8 @@ impl Peer {
         let (wall, has_replica_readers) =
             self.view.update(|view| (view.time.begin_entry(now, swap), view.has_replica_readers));
         let reader = &shared.router.read[shared.router.read_at(self.region_id)];
-        let (min_commit_ts, claim) = shared.txns.max_ts.on_entry(self.region_id, &requests, reader).unzip();
+        let (min_commit_ts, claim) =
+            shared.txns.max_ts.on_entry(self.region_id, &requests, newest_ts, reader).unzip();
         let command = self.command_of(requests, wall, min_commit_ts.unwrap_or_default(), shared);
         let payload = codec::encode_command(command);
         // The entry takes over the reservation of its requests, and keeps it as long as it is in memory. The

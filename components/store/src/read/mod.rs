@@ -449,7 +449,7 @@ fn find_route(state: &ViewState, context: &RequestContext, now: Now, health: &Ow
 }
 
 /// Returns the lease, if it allows a read at `now`.
-fn valid_lease(state: &ViewState, now: Now, health: &OwnHealth) -> Option<LeaseView> {
+pub(crate) fn valid_lease(state: &ViewState, now: Now, health: &OwnHealth) -> Option<LeaseView> {
     let lease = state.last_lease(&health.support)?;
     // If the monotonic clock missed time (a suspended machine), the wall clock has gained on it.
     let wall_gain_ms = u64::try_from(wall_lead_ms(now) - lease.wall_lead_ms).unwrap_or(0);

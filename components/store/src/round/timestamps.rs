@@ -1,7 +1,8 @@
 //! The writes of a raft worker that wait for a new timestamp of placement. One question serves all regions.
 
-use std::sync::Arc;
+use std::{slice::from_ref, sync::Arc};
 
+use kv::journal::deletes_range;
 use types::{
     WallTime,
     txn::{Timestamp, TxnCommand},
@@ -24,12 +25,14 @@ pub(crate) struct TimestampWaits {
     asked: Vec<(Admitted, Need)>,
     /// The writes that came after it. Its answer may be too old for them.
     later: Vec<(Admitted, Need)>,
+    /// True while the writes that have got their timestamp pass again.
+    is_answering: bool,
 }
 
 /// The reason for a wait.
 enum Need {
     ClientId(IdCheck),
-    /// The leader chooses its first commit timestamp in this tenure.
+    /// The leader chooses its first commit timestamp in this tenure, or the time of a range deletion in a feed.
     MaxTs(Tenure),
 }
 
@@ -44,15 +47,21 @@ impl TimestampWaits {
         shared: &Shared,
     ) -> Option<Admitted> {
         let request = &admitted.proposal.request;
-        let need = match request.session {
-            Some(stamp) => IdCheck::of(stamp, peer, wall, shared).map(Need::ClientId),
-            None if request.command.txn().is_some_and(TxnCommand::needs_max_ts)
-                && !peer.may_choose_commit_ts() =>
-            {
-                peer.tenure().map(Need::MaxTs)
+        let needs_timestamp = || {
+            if peer.may_choose_commit_ts() {
+                // A restore to the moment before a mistaken deletion must not repeat it, so an older timestamp will not do.
+                !self.is_answering
+                    && deletes_range(&request.command).is_some()
+                    && peer.has_raw_changes(from_ref(request))
+            } else {
+                request.command.txn().is_some_and(TxnCommand::needs_max_ts)
+                    || peer.has_raw_changes(from_ref(request))
             }
-            None => None,
         };
+        let check = request.session.and_then(|stamp| IdCheck::of(stamp, peer, wall, shared));
+        let need = check
+            .map(Need::ClientId)
+            .or_else(|| peer.tenure().filter(|_| needs_timestamp()).map(Need::MaxTs));
         let Some(need) = need else { return Some(admitted) };
         if self.later.len() >= TIMESTAMP_WAITS_MAX {
             admitted
@@ -80,6 +89,7 @@ impl TimestampWaits {
 impl RaftWorker {
     /// Decides about the writes that have waited for this timestamp. `None`: placement has given none.
     pub(super) fn on_timestamp(&mut self, timestamp: Option<u64>) {
+        self.timestamp_waits.is_answering = true;
         for (admitted, need) in std::mem::take(&mut self.timestamp_waits.asked) {
             let region_id = admitted.proposal.context.region_id;
             let peer = self.peers.get_mut(&region_id);
@@ -98,6 +108,7 @@ impl RaftWorker {
                 Err(error) => admitted.proposal.responder.reply(Err(error)),
             }
         }
+        self.timestamp_waits.is_answering = false;
         self.timestamp_waits.request(self.at, &self.shared);
     }
 }

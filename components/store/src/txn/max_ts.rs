@@ -80,22 +80,37 @@ impl MaxTsTable {
         None
     }
 
-    /// Takes the requests of an entry. If some are prewrites, returns their least commit timestamp.
+    /// Raises `max_ts` for all regions. Returns the entries under way that may still write at or below it, with their timestamps.
+    pub(crate) fn raise_all(&self, ts: Timestamp) -> Vec<(RegionId, Timestamp)> {
+        let mut open = Vec::new();
+        for slot in &self.0 {
+            let mut max_ts = slot.lock();
+            max_ts.raise(ts);
+            open.extend(
+                max_ts.entries.iter().map(|((region_id, _), entry)| (*region_id, entry.min_commit_ts)),
+            );
+        }
+        open
+    }
+
+    /// Takes the requests of an entry. If some are prewrites, returns their least commit timestamp. An entry with raw changes in a
+    /// feed gets one too, above `newest_ts`.
     pub(crate) fn on_entry(
         &self,
         region_id: RegionId,
         requests: &[Request],
+        newest_ts: Option<Timestamp>,
         reader: &Arc<Mailbox<ReadMail>>,
     ) -> Option<(Timestamp, Claim)> {
         let commands = || requests.iter().filter_map(|request| request.command.txn());
-        let read_ts = commands().map(TxnCommand::read_ts).max()?;
+        let read_ts = commands().map(TxnCommand::read_ts).chain(newest_ts).max()?;
         let choosing = commands().filter(|command| command.needs_max_ts());
         let mut keys: Vec<_> = choosing.flat_map(TxnCommand::keys).cloned().collect();
         keys.sort_unstable();
         let max_ts = self.slot(region_id);
         let mut locked = max_ts.lock();
         locked.raise(read_ts);
-        if keys.is_empty() {
+        if keys.is_empty() && newest_ts.is_none() {
             return None;
         }
         locked.last_number += 1;

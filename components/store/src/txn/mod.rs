@@ -69,6 +69,11 @@ pub struct LockWait {
 pub(crate) struct Tenure(pub(crate) Term, pub(crate) u64);
 
 impl Tenure {
+    /// Returns a number above zero that no other tenure of the same peer has, because neither part ever falls.
+    pub(crate) fn number(self) -> u64 {
+        self.0.0.saturating_add(self.1)
+    }
+
     pub(crate) fn of(view: &ViewState) -> Option<Tenure> {
         let is_leader = view.leader.is_some_and(|leader| leader.id == view.peer.id);
         view.region.as_ref().filter(|_| is_leader).map(|region| Tenure(view.term, region.epoch.version))

@@ -13,6 +13,7 @@ use types::{Index, Instant, LogPosition, PeerIdentity, Region, RegionId, RegionS
 use self::time::TimeView;
 use crate::{
     admission::policy::Overload,
+    journal::JournalState,
     lease::view::{LeaseView, ReceivedSupport, Supporters},
     merge_part::MergePart,
 };
@@ -38,6 +39,8 @@ pub(crate) struct ViewState {
     pub(crate) region: Option<Arc<Region>>,
     /// The part of the region in a merge. It changes only together with `region`.
     pub(crate) merge_part: Option<Arc<MergePart>>,
+    /// It changes before the engine does, so a reader looks at it after taking its snapshot.
+    pub(crate) journal: Option<Arc<JournalState>>,
     /// The leader, if this peer knows it.
     pub(crate) leader: Option<PeerIdentity>,
     pub(crate) term: Term,
@@ -110,6 +113,7 @@ impl ViewState {
             peer,
             region: None,
             merge_part: None,
+            journal: None,
             leader: None,
             term: Term::default(),
             lease: None,

@@ -42,6 +42,7 @@ impl Threads {
             Kind::new("sizer", job, [&router.sizer]),
             Kind::new("remover", job, [&router.remover]),
             Kind::new("collector", job, [&router.collector]),
+            Kind::new("journal", job, [&router.journal]),
             Kind::new("scrubber", job, [&router.scrubber]),
             // These wait for whole flushes and compactions, which take any time. If those hang, apply soon does.
             Kind::new("snapshot", None, [&router.snapshot]),

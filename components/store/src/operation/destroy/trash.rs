@@ -208,7 +208,7 @@ impl Trash {
             self.forget(at);
         }
         // Nothing has expired at time zero.
-        let walk = RegionRows::new(peer.region_id, &peer.range).walk_live(kv::RegionTime::default());
+        let walk = RegionRows::compared(peer.region_id, &peer.range).walk_live(kv::RegionTime::default());
         Some(Copying { peer, name, walk, size_bytes: 0, least_bytes })
     }
 

@@ -18,6 +18,7 @@ use crate::{
     operation::{
         Context, Host, Peers, Rewrite,
         close::bury,
+        journal,
         rows::{keep_past_ends, put_rows, write_record},
     },
     replica::Replica,
@@ -152,6 +153,7 @@ pub(in crate::operation) fn write_effect(
     rows.delete(&[&keys::merge_key(source.region_id)]);
     kv::rows::inherit(region.id, source.region_id, kv, rows)?;
     kv::rows::inherited_keys(source.region_id).iter().for_each(|key| rows.delete(&[key]));
+    journal::join(region.id, source.region_id, kv, rows)?;
     kv::session::join(region.id, source.region_id, kv, rows).map_err(|error| {
         let text = error.to_string();
         match error {

@@ -31,7 +31,7 @@ impl Store {
                 }
             }
             RecoveryOrder::Discard(regions) => regions.into_iter().for_each(|id| self.discard(id)),
-            RecoveryOrder::Register(_) | RecoveryOrder::Settings(_) => {
+            RecoveryOrder::Register(_) | RecoveryOrder::Settings(_) | RecoveryOrder::DropFeeds(_) => {
                 return Err(Error::Invalid("this order concerns no replica".to_owned()));
             }
             RecoveryOrder::Found(regions) => {

@@ -11,7 +11,10 @@ use crate::{
     apply::ApplyWorker,
     disk::codec::{self, ApplyState, RegionRow},
     mail::{ApplyMail, Birth, OperationMail, SplitStage, UpkeepMail},
-    operation::rows::{delete_data, keep_past_ends, put_rows, write_record},
+    operation::{
+        journal,
+        rows::{delete_data, keep_past_ends, put_rows, write_record},
+    },
     size::SizeEstimate,
     view::{RegionView, ViewState},
 };
@@ -103,11 +106,15 @@ pub(in crate::operation) fn write_effect(
     let state =
         ApplyState { position: *position, region_clock: *region_clock, size, ..state.unwrap_or_default() };
     put_rows(rows, region, Some(&trace), &state);
+    let mut whole = region.range.clone();
+    children.iter().for_each(|child| whole.widen(child.region.range.clone()));
+    let journal = journal::of_children(region.id, &whole, kv)?;
     for BornRegion { region: child, is_dropped, .. } in children {
         if *is_dropped {
             delete_data(rows, child.id, &child.range);
         } else {
             kv::rows::inherit(child.id, region.id, kv, rows)?;
+            journal.iter().for_each(|state| state.write(child.id, rows));
             put_rows(
                 rows,
                 child,

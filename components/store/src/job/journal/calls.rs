@@ -1,0 +1,248 @@
+//! A store's answers to a watch. The crate `watch` combines those of all stores.
+//!
+//! An answer covers a region if, both before and after the engine snapshot, its replica here leads under a lease, in the same
+//! term and epoch, and has applied an entry of that term. Then the snapshot has every write of earlier leaders, this leader has
+//! a claim for each of its own that the snapshot lacks, and a later leader fetches a higher timestamp before it writes.
+
+use std::{ops::ControlFlow, sync::Arc};
+
+use actor::Now;
+use bytes::Bytes;
+use engine::KvSnapshot;
+use kv::{
+    journal::{Head, malformed},
+    keys::TxnRow,
+    txn::codec::LockRow,
+};
+use types::{
+    Instant, KeyRange, Region,
+    feed::{JournalAnswer, JournalCall, JournalStep, Position, Row, RowPage},
+    txn::Timestamp,
+};
+
+use super::Parts;
+use crate::{
+    error::{Error, Result},
+    journal::{JournalState, Waiter},
+    limits::{JOURNAL_WAIT_MAX, JOURNAL_WAITERS_MAX},
+    mail::JournalRequest,
+    read::valid_lease,
+    txn::Tenure,
+    view::{RegionView, ViewState},
+};
+
+/// The regions for which a store answers, and their data.
+struct Covered {
+    /// Ascending.
+    regions: Vec<(Arc<Region>, Arc<JournalState>)>,
+    snapshot: Box<dyn KvSnapshot>,
+}
+
+/// Answers a call, or returns it for another attempt.
+pub(super) fn answer(request: JournalRequest, parts: &Parts) -> Option<JournalRequest> {
+    let (call, arrived) = (&request.call, request.arrived);
+    let regions = parts.directory.overlapping(&call.part);
+    let led = || {
+        Vec::from_iter(regions.iter().filter_map(|it| parts.views.find(it.id)).filter(|it| it.is_leader()))
+    };
+    let answer = match call.step {
+        JournalStep::Await => {
+            wait(request, &regions, parts);
+            return None;
+        }
+        JournalStep::Resolve | JournalStep::Read
+            if !parts.config.has_lease_reads && awaits_quorum(&led(), arrived, parts) =>
+        {
+            return Some(request);
+        }
+        JournalStep::Resolve => resolve(call, &led(), arrived, parts),
+        JournalStep::Read => Covered::take(&led(), arrived, parts).read(call, parts),
+    };
+    // This comes last, because a recovery drops the feeds before it lets a region go back in its history.
+    let is_known = parts.journals.settings.lock().0.find(call.feed_id).is_some();
+    request.responder.reply(if is_known {
+        answer
+    } else {
+        Err(Error::busy("the store does not know the feed"))
+    });
+    None
+}
+
+fn wait(
+    JournalRequest { call, arrived, responder, .. }: JournalRequest,
+    regions: &[Arc<Region>],
+    parts: &Parts,
+) {
+    let JournalCall { keys, after, .. } = call;
+    if parts.journals.waiters.lock().len() >= JOURNAL_WAITERS_MAX {
+        return responder.reply(Err(Error::busy("too many watches wait on this store")));
+    }
+    let until = arrived + JOURNAL_WAIT_MAX;
+    parts.journals.waiters.lock().push(Waiter { keys: keys.clone(), after, until, responder });
+    // Appliers report only the rows that they write from here on.
+    let heads = hull(regions.iter()).and_then(|range| Head::all_in(&range, &*parts.kv.snapshot()).ok());
+    if heads.iter().flatten().any(|head| head.newest > after) {
+        parts.journals.wake(|waiter| waiter.after == after && waiter.keys == keys);
+    }
+}
+
+fn awaits_quorum(led: &[Arc<RegionView>], arrived: Instant, parts: &Parts) -> bool {
+    let now = parts.clock.now();
+    let is_unproven =
+        |view: &Arc<RegionView>| view.read(|state| proven_tenure(state, arrived, now, parts).is_none());
+    now.monotonic < arrived + JOURNAL_WAIT_MAX && led.iter().any(is_unproven)
+}
+
+fn resolve(
+    call: &JournalCall,
+    led: &[Arc<RegionView>],
+    arrived: Instant,
+    parts: &Parts,
+) -> Result<JournalAnswer> {
+    parts.health.note_timestamp(call.upto.ts.0);
+    // An entry whose claim has ended by now is in the snapshot.
+    let mut claims = parts.txns.max_ts.raise_all(call.upto.ts);
+    let mut covered = Covered::take(led, arrived, parts);
+    covered.regions.retain(|(_, journal)| journal.feeds.find(call.feed_id).is_some());
+    claims.sort_unstable();
+    let mut answer = covered.answer(call.upto);
+    for (region, journal) in &covered.regions {
+        let first = claims.get(claims.partition_point(|(id, _)| *id < region.id));
+        if let Some((_, ts)) = first.filter(|(id, _)| *id == region.id) {
+            answer.upto = answer.upto.min(Position::end_of(ts.previous()));
+        }
+        answer.newest = answer.newest.max(journal.newest_elsewhere());
+    }
+    if let Some((ts, start_ts)) =
+        covered.first_lock(&call.keys, parts)?.filter(|(ts, _)| *ts <= answer.upto.ts)
+    {
+        (answer.upto, answer.lock_ts) = (Position::end_of(ts.previous()), start_ts);
+    }
+    answer.newest = covered.heads(parts)?.iter().map(|head| head.newest).fold(answer.newest, Ord::max);
+    Ok(answer)
+}
+
+/// Returns the tenure of a leader that may answer a call which has arrived at this time.
+fn proven_tenure(state: &ViewState, arrived: Instant, now: Now, parts: &Parts) -> Option<Tenure> {
+    let leads = if parts.config.has_lease_reads {
+        valid_lease(state, now, &parts.health).is_some()
+    } else {
+        // A quorum has answered a message that was made after the call came, so no clock is trusted.
+        state
+            .last_lease(&parts.health.support)
+            .is_some_and(|it| it.term == state.term && it.until - raft::LEASE > arrived)
+            && state.applied.index >= state.lease_blocked_to.max(state.installing_to)
+    };
+    Tenure::of(state)
+        .filter(|_| leads && state.applied.term == state.term && !state.is_frozen() && !state.is_quarantined)
+}
+
+impl Covered {
+    fn take(led: &[Arc<RegionView>], arrived: Instant, parts: &Parts) -> Covered {
+        let now = parts.clock.now();
+        let before = Vec::from_iter(
+            led.iter().map(|view| view.read(|state| proven_tenure(state, arrived, now, parts))),
+        );
+        let snapshot = parts.kv.bulk_snapshot();
+        let now = parts.clock.now();
+        let regions = led.iter().zip(before).filter_map(|(view, before)| {
+            view.read(|state| {
+                let is_proven = before.is_some() && proven_tenure(state, arrived, now, parts) == before;
+                state.region.clone().zip(state.journal.clone()).filter(|_| is_proven)
+            })
+        });
+        Covered { regions: regions.collect(), snapshot }
+    }
+
+    fn read(&self, call: &JournalCall, parts: &Parts) -> Result<JournalAnswer> {
+        let bytes_max = parts.ledger.slice_bytes(usize::try_from(call.bytes_max).unwrap_or(usize::MAX));
+        let mut page = RowPage::new(call.upto, bytes_max);
+        for head in self.heads(parts)? {
+            let read = head.read_rows(call.after, &*self.snapshot, &mut page);
+            read.map_err(|error| failed(self.find(&head.anchor), error, parts))?;
+        }
+        let mut answer = self.answer(page.upto());
+        let journals = || self.regions.iter().map(|(_, journal)| journal);
+        answer.floor = journals().map(|it| it.floor).max().unwrap_or_default();
+        answer.origin_key =
+            journals().filter(|it| it.inherited > call.after).map(|it| &it.origin_key).min().cloned();
+        for row in page.into_rows() {
+            let mut bytes = Vec::new();
+            let changes = row.changes(&call.keys).ok_or_else(|| failed(None, malformed(), parts))?;
+            changes.iter().for_each(|change| change.put(&mut bytes));
+            answer.rows.extend((!bytes.is_empty()).then(|| Row { bytes: bytes.into(), ..row }));
+        }
+        Ok(answer)
+    }
+
+    fn answer(&self, upto: Position) -> JournalAnswer {
+        let runs = self.regions.chunk_by(|(left, _), (right, _)| left.range.end_key == right.range.start_key);
+        let covered = runs.filter_map(|run| hull(run.iter().map(|(region, _)| region))).collect();
+        JournalAnswer { covered, upto, ..JournalAnswer::default() }
+    }
+
+    fn heads(&self, parts: &Parts) -> Result<Vec<Head>> {
+        let mut heads = self.scan(parts, |range| Head::all_in(range, &*self.snapshot))?;
+        heads.retain(|head| self.find(&head.anchor).is_some());
+        Ok(heads)
+    }
+
+    /// Returns the least timestamp at which a lock on these keys can commit, with the start of its transaction.
+    fn first_lock(&self, keys: &KeyRange, parts: &Parts) -> Result<Option<(Timestamp, Timestamp)>> {
+        let firsts = self.scan(parts, |range| {
+            let (rows, mut first, mut is_malformed) =
+                (TxnRow::Lock.range(&range.intersection(keys)), None, false);
+            if rows.start_key < rows.end_key {
+                self.snapshot.scan(&rows.start_key, &rows.end_key, false, &mut |key, value| {
+                    let (key, _) = TxnRow::Lock.split(key);
+                    match self.find(key).map(|_| LockRow::decode(key, Bytes::copy_from_slice(value))) {
+                        Some(Ok(row)) => {
+                            first = row
+                                .least_change_ts()
+                                .map(|ts| (ts, row.lock.start_ts))
+                                .into_iter()
+                                .chain(first)
+                                .min()
+                        }
+                        Some(Err(_)) => is_malformed = true,
+                        None => {}
+                    }
+                    ControlFlow::Continue(())
+                })?;
+            }
+            if is_malformed { Err(malformed()) } else { Ok(Vec::from_iter(first)) }
+        })?;
+        Ok(firsts.into_iter().min())
+    }
+
+    /// Scans all regions at once. After an error it scans each alone: the corrupt rows may be those of a replica between them.
+    fn scan<T>(&self, parts: &Parts, scan: impl Fn(&KeyRange) -> engine::Result<Vec<T>>) -> Result<Vec<T>> {
+        let regions = || self.regions.iter().map(|(region, _)| region);
+        hull(regions()).map_or(Ok(Vec::new()), |range| scan(&range)).or_else(|_| {
+            let each = regions()
+                .map(|region| scan(&region.range).map_err(|error| failed(Some(region), error, parts)));
+            Ok(each.collect::<Result<Vec<_>>>()?.into_iter().flatten().collect())
+        })
+    }
+
+    fn find(&self, key: &[u8]) -> Option<&Region> {
+        let (region, _) =
+            self.regions.get(self.regions.partition_point(|(it, _)| !it.range.end().is_behind(key)))?;
+        region.range.contains_key(key).then_some(region)
+    }
+}
+
+/// Returns the keys from the first to the last of these regions.
+fn hull<'a>(mut regions: impl DoubleEndedIterator<Item = &'a Arc<Region>>) -> Option<KeyRange> {
+    let first = regions.next()?;
+    Some(KeyRange::new(
+        first.range.start_key.clone(),
+        regions.next_back().unwrap_or(first).range.end_key.clone(),
+    ))
+}
+
+fn failed(region: Option<&Region>, error: engine::Error, parts: &Parts) -> Error {
+    let error = kv::Error::from(error);
+    region.into_iter().for_each(|region| _ = parts.damage.note(region.id, &error));
+    Error::Refused(format!("the journal cannot be read: {error}"))
+}

@@ -1,0 +1,154 @@
+//! The journal worker. One thread serves all watches, so they cannot take more of a store than that.
+//!
+//! It answers their [`calls`], gives the regions that this store leads the list of feeds, keeps the store's timestamp fresh for
+//! raw changes, and has old rows [trimmed](trim). Without feeds and journals it has no timer.
+
+mod calls;
+mod trim;
+
+use std::sync::Arc;
+
+use actor::{Clock, Now, Worker};
+use engine::KvEngine;
+use types::{Command, Instant, KeyRange, feed::Feeds};
+
+use crate::{
+    config::Config,
+    damage::Damage,
+    directory::RegionDirectory,
+    health::state::own::OwnHealth,
+    journal::Journals,
+    ledger::Ledger,
+    limits::{FEED_PROPOSALS_MAX, JOURNAL_CLOCK_INTERVAL, JOURNAL_LOOK_INTERVAL, JOURNAL_PAUSE},
+    mail::{JournalMail, JournalRequest, RaftMail},
+    ports::PlacementClient,
+    request::{Admitted, Proposal, RequestContext, Responder},
+    router::Router,
+    shared::{Shared, parts},
+    txn::Txns,
+    view::Views,
+};
+
+parts! {
+    clock: dyn Clock,
+    config: Config,
+    damage: Damage,
+    directory: RegionDirectory,
+    health: OwnHealth,
+    journals: Journals,
+    kv: dyn KvEngine,
+    ledger: Ledger,
+    placement: dyn PlacementClient,
+    router: Router,
+    txns: Txns,
+    views: Views,
+}
+
+pub(crate) struct JournalWorker {
+    parts: Parts,
+    next_look: Option<Instant>,
+    /// The time of the next question for a timestamp; `None` while one is open.
+    next_question: Option<Instant>,
+    /// The calls that wait until a quorum confirms this store's leaders, each with the time of its next attempt.
+    unconfirmed: Vec<(Instant, JournalRequest)>,
+}
+
+impl Worker for JournalWorker {
+    type Mail = JournalMail;
+
+    fn round(&mut self, now: Now, mail: &mut Vec<JournalMail>) {
+        let now = now.monotonic;
+        let mut calls: Vec<_> =
+            self.unconfirmed.extract_if(.., |(at, _)| *at <= now).map(|it| it.1).collect();
+        for mail in mail.drain(..) {
+            match mail {
+                JournalMail::Look => self.next_look = Some(now),
+                JournalMail::Opened => _ = self.next_look.get_or_insert(now + JOURNAL_LOOK_INTERVAL),
+                JournalMail::Timestamp(answer) => {
+                    answer.into_iter().for_each(|timestamp| self.parts.health.note_timestamp(timestamp));
+                    self.next_question = Some(now + JOURNAL_CLOCK_INTERVAL);
+                }
+                JournalMail::Call(request) => calls.push(*request),
+            }
+        }
+        if self.has_feeds() && self.next_question.take_if(|at| *at <= now).is_some() {
+            let mailbox = Arc::clone(&self.parts.router.journal);
+            self.parts
+                .placement
+                .ask_timestamp(Responder::new(move |it| mailbox.send(JournalMail::Timestamp(it.ok()))));
+        }
+        self.parts.journals.wake(|waiter| waiter.until <= now || waiter.responder.has_left());
+        for request in calls.into_iter().filter(|request| !request.responder.has_left()) {
+            self.unconfirmed.extend(calls::answer(request, &self.parts).map(|it| (now + JOURNAL_PAUSE, it)));
+            self.parts.router.journal.note_step();
+        }
+        if self.next_look.is_some_and(|at| at <= now) {
+            let (feeds, life) = self.parts.journals.settings.lock().clone();
+            let is_needed = self.spread(now, &feeds) || self.has_feeds();
+            let pause =
+                trim::look(&feeds, life, &self.parts).or_else(|| is_needed.then_some(JOURNAL_LOOK_INTERVAL));
+            self.next_look = pause.map(|pause| self.parts.clock.monotonic() + pause);
+        }
+    }
+
+    fn deadline(&self) -> Option<Instant> {
+        let waiter = self.parts.journals.waiters.lock().first().map(|waiter| waiter.until);
+        let question = self.next_question.filter(|_| self.has_feeds());
+        [self.next_look, question, waiter, self.unconfirmed.first().map(|(at, _)| *at)]
+            .into_iter()
+            .flatten()
+            .min()
+    }
+}
+
+impl JournalWorker {
+    pub(crate) fn new(shared: &Shared) -> JournalWorker {
+        JournalWorker {
+            parts: Parts::of(shared),
+            next_look: None,
+            next_question: Some(Instant::ZERO),
+            unconfirmed: Vec::new(),
+        }
+    }
+
+    fn has_feeds(&self) -> bool {
+        !self.parts.journals.settings.lock().0.list.is_empty()
+    }
+
+    /// Proposes the list to the regions whose own feeds it changes. Returns whether a replica here has other feeds than it should.
+    fn spread(&self, now: Instant, feeds: &Feeds) -> bool {
+        let (parts, none) = (&self.parts, Feeds::default());
+        let (mut proposals, mut is_any_outdated) = (Vec::new(), false);
+        for region in parts.directory.overlapping(&KeyRange::ALL) {
+            let Some(view) = parts.views.find(region.id) else { continue };
+            let journal = view.read(|state| state.journal.clone());
+            let own = journal.as_ref().map_or(&none, |journal| &journal.feeds);
+            if own.revision == feeds.revision
+                || own.overlapping(&region.range).eq(feeds.overlapping(&region.range))
+            {
+                continue;
+            }
+            is_any_outdated = true;
+            if own.revision < feeds.revision && view.is_leader() && proposals.len() < FEED_PROPOSALS_MAX {
+                let proposal = Proposal {
+                    context: RequestContext {
+                        region_id: region.id,
+                        is_light: true,
+                        ..RequestContext::default()
+                    },
+                    request: Command::Feeds(feeds.clone()).into(),
+                    // The next look repeats what has failed.
+                    responder: Responder::new(drop),
+                };
+                proposals.extend(proposal.admit(now, &parts.ledger));
+            }
+        }
+        if !proposals.is_empty() {
+            let region_of = |it: &Admitted| it.proposal.context.region_id;
+            for (at, group) in Router::by_worker(parts.router.raft.len(), proposals, region_of) {
+                parts.router.raft[at].send(RaftMail::Propose(group));
+            }
+        }
+        is_any_outdated
+    }
+}
