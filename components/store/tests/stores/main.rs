@@ -42,6 +42,7 @@ mod trash;
 mod truncation;
 mod versions;
 mod waiting;
+mod watches;
 
 use std::time::Duration;
 

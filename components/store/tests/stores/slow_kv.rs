@@ -1,7 +1,7 @@
 //! A KV engine with adjustable delays of snapshots, whose process can die.
 
 use std::sync::{
-    Arc,
+    Arc, Mutex,
     atomic::{AtomicBool, AtomicU64, Ordering},
 };
 
@@ -12,7 +12,10 @@ use crate::mortal::Fuse;
 
 /// The time that each of the next snapshots takes, in nanoseconds of the test's clock.
 #[derive(Default)]
-pub(crate) struct SnapshotDelay(pub(crate) AtomicU64);
+pub(crate) struct SnapshotDelay(pub(crate) AtomicU64, pub(crate) Mutex<Option<Meanwhile>>);
+
+/// Work of another thread that happens right after the next snapshot.
+pub(crate) type Meanwhile = Box<dyn FnOnce() + Send>;
 
 /// A KV engine that passes all calls on to another one. After each snapshot, it lets time pass before it returns.
 pub(crate) struct SlowKv {
@@ -26,6 +29,8 @@ pub(crate) struct SlowKv {
 impl KvEngine for SlowKv {
     fn snapshot(&self) -> Box<dyn KvSnapshot> {
         let snapshot = self.engine.snapshot();
+        let meanwhile = self.delay.1.lock().expect("no test panics here").take();
+        meanwhile.into_iter().for_each(|work| work());
         (self.pass)(self.delay.0.load(Ordering::Relaxed));
         snapshot
     }

@@ -266,6 +266,17 @@ impl Cluster {
         self.snapshot_delay.0.store(nanos, Ordering::Relaxed);
     }
 
+    /// Lets an actor run its last round while another one has just taken a snapshot.
+    pub(crate) fn run_behind_next_snapshot(&mut self, id: StoreId, name: &str) {
+        let running = self.stores.get_mut(&id).expect("the store runs");
+        let at = running.actors.iter().position(|actor| actor.name() == name).expect("it has this actor");
+        let (mut actor, now) = (running.actors.remove(at), running.clock.now());
+        *self.snapshot_delay.1.lock().expect("no test panics here") = Some(Box::new(move || {
+            assert!(actor.take_mail(usize::MAX), "it has work");
+            actor.run(now);
+        }));
+    }
+
     pub(crate) fn stores(&self) -> Vec<StoreId> {
         self.stores.keys().copied().collect()
     }

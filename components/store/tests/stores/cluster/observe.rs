@@ -19,6 +19,16 @@ pub(crate) struct Placement {
     digests: Mutex<Vec<Digest>>,
     /// The open questions for a timestamp, which a test answers.
     pub(crate) timestamp_questions: Mutex<Vec<store::Responder<u64>>>,
+    /// The last timestamp, if it answers them itself.
+    pub(crate) last_timestamp: Mutex<Option<u64>>,
+}
+
+impl Placement {
+    pub(crate) fn next_timestamp(&self) -> Option<u64> {
+        let mut last = self.last_timestamp.lock().expect("no test panics here");
+        *last = last.map(|it| it + 1);
+        *last
+    }
 }
 
 impl PlacementClient for Placement {
@@ -39,7 +49,10 @@ impl PlacementClient for Placement {
     }
 
     fn ask_timestamp(&self, responder: store::Responder<u64>) {
-        self.timestamp_questions.lock().expect("no test panics here").push(responder);
+        match self.next_timestamp() {
+            Some(timestamp) => responder.reply(Ok(timestamp)),
+            None => self.timestamp_questions.lock().expect("no test panics here").push(responder),
+        }
     }
 
     fn report_wait(&self, _: types::txn::KeyWait, _: Option<store::Responder<types::txn::WaitVerdict>>) {}
