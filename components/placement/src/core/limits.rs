@@ -494,3 +494,7 @@ pub const USAGE_INTERVAL: Duration = TRAFFIC_INTERVAL;
 
 #[deprecated = "use `BOOTSTRAPPED_REGIONS_MAX`"]
 pub const FOUNDED_REGIONS_MAX: usize = BOOTSTRAPPED_REGIONS_MAX;
+
+/// The bounds of the setting `change_life`. The lower one outlasts an election.
+pub const CHANGE_LIFE_MIN: Duration = Duration::from_secs(5);
+pub const CHANGE_LIFE_MAX: Duration = Duration::from_hours(30 * 24);

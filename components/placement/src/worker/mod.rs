@@ -271,6 +271,7 @@ impl PlacementWorker {
     fn take_settings(&self, settings: ClusterSettings) {
         self.store.set_session_life(settings.session_life);
         self.store.set_auto_region_bytes(settings.auto_region_bytes);
+        self.store.set_feeds(&settings.feeds, settings.change_life);
         self.store.set_safe_points(&settings.safe_points);
         self.store.set_hands_over_when_slow(settings.balancing().has(Balance::Speed));
         self.store.set_leader_preference(match settings.prefers(&self.record) {

@@ -10,6 +10,7 @@ use types::{
     Balancing, ClusterSettings, ClusterVersion, Epoch, KeyRange, Keyspace, LastBackup, OpenRestore, PinKind,
     PinTime, Region, RegionId, RegionRoute, Restores, Rights, StoreId, StoreRecord, StoreState, StoreStatus,
     WallTime,
+    feed::{Feed, FeedsChange},
     txn::{self, SafePoints},
 };
 
@@ -353,6 +354,9 @@ pub struct ChangeSettings {
     /// With this, `begun_restore` replaces the open restore by [`Restores::compare_and_set`].
     pub seen_restore_revision: Option<u64>,
     pub new_keyspace: Option<Keyspace>,
+    pub feeds: Option<Box<FeedsChange>>,
+    /// The time for which journals keep a change.
+    pub change_life: Option<Duration>,
     /// The time for which transactions can read a version after it was replaced.
     pub version_life: Option<Duration>,
     /// The number of voters of a region.
@@ -365,6 +369,26 @@ pub struct ChangeSettings {
     /// Placement refuses the change if the settings have another revision.
     pub expected_revision: Option<u64>,
     pub author: String,
+}
+
+impl ChangeSettings {
+    #[must_use]
+    pub fn of_feeds(change: FeedsChange) -> ChangeSettings {
+        ChangeSettings { feeds: Some(Box::new(change)), ..ChangeSettings::default() }
+    }
+
+    /// Returns the report of a continuous backup.
+    #[must_use]
+    pub fn of_saved(saved: Feed) -> ChangeSettings {
+        ChangeSettings::of_feeds(FeedsChange { saved: Some(saved), ..FeedsChange::default() })
+    }
+
+    pub(crate) fn is_only_saved(&self) -> bool {
+        self.feeds
+            .as_ref()
+            .and_then(|it| it.saved.clone())
+            .is_some_and(|saved| *self == ChangeSettings::of_saved(saved))
+    }
 }
 
 /// Raises the safe points as far as they may go, and returns them. Zero leaves one as it is.

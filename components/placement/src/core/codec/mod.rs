@@ -49,6 +49,7 @@ proto::messages! {
         merge_after as merge_after_millis, leader_zones, grant, new_keyspace, expected_revision, author,
         backup_max_age as backup_max_age_millis, last_backup, begun_restore, ended_restore, seen_restore_revision,
         version_life as version_life_millis, voter_count, balance_by, scrub_every as scrub_every_millis,
+        feeds, change_life as change_life_millis,
     }
     MoveSafePoints => wire::MoveSafePoints { txn, gc, service, service_ts, service_life as service_life_millis }
     ReportWait => wire::ReportWait { waiter, holder, key, is_over }

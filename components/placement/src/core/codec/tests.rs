@@ -56,11 +56,18 @@ pub(super) fn record(id: u64) -> StoreRecord {
     }
 }
 
+fn feed() -> types::feed::Feed {
+    let (range, saved_ts) = (types::KeyRange::new("a", "b"), types::txn::Timestamp(5));
+    types::feed::Feed { id: 8, name: "orders".to_owned(), range, saved_ts }
+}
+
 pub(super) fn settings() -> ClusterSettings {
     ClusterSettings {
         leader_zones: vec!["a".to_owned()],
         is_trimming: true,
         auto_region_bytes: 1 << 30,
+        feeds: Box::new(types::feed::Feeds { revision: 9, list: vec![feed()] }),
+        change_life: Some(Duration::from_secs(70)),
         balance_by: types::Balancing::of(|kind| kind != types::Balance::Load),
         scrub_every: Some(Duration::ZERO),
         grants: [(
@@ -282,6 +289,12 @@ fn requests_come_back() {
             ended_restore: Some(Box::default()),
             seen_restore_revision: Some(0),
             new_keyspace: Some(types::Keyspace { id: 7, name: "shop".to_owned() }),
+            feeds: Some(Box::new(types::feed::FeedsChange {
+                created: Some(feed()),
+                dropped_ids: vec![3],
+                saved: Some(feed()),
+            })),
+            change_life: Some(Duration::from_secs(70)),
             is_balancing: None,
             replace_after: Some(Duration::from_secs(60)),
             session_life: Some(Duration::from_secs(400)),

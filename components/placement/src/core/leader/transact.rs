@@ -231,8 +231,10 @@ impl Serving {
                 (Ok(None), _) => return self.queue.push_front((caller, write)),
                 (Ok(Some(answer)), Some(caller)) => {
                     // The record precedes the commit, which may also happen without this placement leader learning of it.
-                    // Stores lease ids and move safe points all the time, so the audit trail does not show that.
-                    if !matches!(write, LeaderCall::AllocateIds(_) | LeaderCall::MoveSafePoints(_)) {
+                    // Stores lease ids, move safe points and report saved changes all the time, so the audit trail does not show that.
+                    if !matches!(write, LeaderCall::AllocateIds(_) | LeaderCall::MoveSafePoints(_))
+                        && !matches!(&write, LeaderCall::ChangeSettings(change) if change.is_only_saved())
+                    {
                         let change = RelayedChange::begun(caller.store_id, Call::Leader(write));
                         self.outbox.effects.push(Effect::Record(change));
                     }

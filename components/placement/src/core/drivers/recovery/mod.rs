@@ -9,6 +9,7 @@
 //! - Only keys that the plan names can lose writes.
 //! - No two regions serve one key: an outdated region is never forced. A region counts with the keys that its log leads to.
 //! - Every survivor is surveyed, and has a row in placement before a region of clients is forced.
+//! - No survivor knows a feed when a region of clients is forced. Its history may go back, and a watch could not tell.
 //! - Every survivor has the newest settings of any survivor before the placement group is forced. So whichever of them leads
 //!   placement finds those that its log lacks ([`newer_settings`]), and never sends an older table of roles.
 
@@ -157,6 +158,14 @@ pub fn next_step(plan: &RecoveryPlan, surveys: &[StoreSurvey]) -> Result<Step, R
             orders: vec![(placement_leader, RecoveryOrder::Register(records))],
         });
     }
+    if let Some(order) = drop_feeds(surveys).filter(|_| {
+        !remains.holes.is_empty() || plan.regions.iter().any(|it| it.region_id != RegionId::PLACEMENT)
+    }) {
+        return Ok(Step::Order {
+            stage: "the feeds are dropped".to_owned(),
+            orders: vec![(placement_leader, order)],
+        });
+    }
     // 4. The other regions get leaders.
     let unserved: Vec<_> = remains.current.iter().filter(|remnant| !remnant.is_serving()).collect();
     if let Some(first) = unserved.first() {
@@ -228,6 +237,12 @@ fn spread_settings(surveys: &[StoreSurvey]) -> Vec<(StoreId, RecoveryOrder)> {
         .filter(is_behind)
         .map(|survey| (survey.store_id, RecoveryOrder::Settings(newest.clone())))
         .collect()
+}
+
+fn drop_feeds(surveys: &[StoreSurvey]) -> Option<RecoveryOrder> {
+    let known = surveys.iter().flat_map(|survey| &survey.settings).flat_map(|settings| &settings.feeds.list);
+    let ids: BTreeSet<_> = known.map(|feed| feed.id).collect();
+    (!ids.is_empty()).then(|| RecoveryOrder::DropFeeds(ids.into_iter().collect()))
 }
 
 /// Returns the store that leads placement, and placement's answers.

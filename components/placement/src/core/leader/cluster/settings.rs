@@ -12,9 +12,10 @@ use super::Cluster;
 use crate::core::{
     api::{Error, request::ChangeSettings},
     limits::{
-        BACKUP_AGE_MAX, BACKUP_AGE_MIN, BACKUP_RECORD_BYTES_MAX, GRANTS_BYTES_MAX, MERGE_AFTER_MAX,
-        MERGE_AFTER_MIN, REPLACE_AFTER_MAX, REPLACE_AFTER_MIN, SCRUB_EVERY_MAX, SCRUB_EVERY_MIN,
-        SESSION_LIFE_MAX, SESSION_LIFE_MIN, VERSION_LIFE_MAX, VERSION_LIFE_MIN, VOTER_COUNTS,
+        BACKUP_AGE_MAX, BACKUP_AGE_MIN, BACKUP_RECORD_BYTES_MAX, CHANGE_LIFE_MAX, CHANGE_LIFE_MIN,
+        GRANTS_BYTES_MAX, MERGE_AFTER_MAX, MERGE_AFTER_MIN, REPLACE_AFTER_MAX, REPLACE_AFTER_MIN,
+        SCRUB_EVERY_MAX, SCRUB_EVERY_MIN, SESSION_LIFE_MAX, SESSION_LIFE_MIN, VERSION_LIFE_MAX,
+        VERSION_LIFE_MIN, VOTER_COUNTS,
     },
 };
 
@@ -42,6 +43,7 @@ impl Cluster {
             VERSION_LIFE_MIN..=VERSION_LIFE_MAX,
             "old versions cannot be removed",
         )?;
+        check_time(request.change_life, CHANGE_LIFE_MIN..=CHANGE_LIFE_MAX, "changes cannot be removed")?;
         let scrub_every = request.scrub_every.filter(|time| !time.is_zero());
         check_time(scrub_every, SCRUB_EVERY_MIN..=SCRUB_EVERY_MAX, "replicas cannot be compared again")?;
         if let Some(count) = request.voter_count.filter(|count| !VOTER_COUNTS.contains(count)) {
@@ -81,7 +83,15 @@ pub(crate) fn changed(
     set(&mut new.last_backup, request.last_backup.as_deref().cloned().map(Some));
     record_restore(&mut new, &request)?;
     request.new_keyspace.map_or(Ok(()), |keyspace| new.add_keyspace(keyspace)).map_err(Error::Invalid)?;
+    if (request.feeds.is_some() || request.change_life.is_some()) && !old.cluster_version.has(Feature::Feeds)
+    {
+        return Err(Error::Invalid("feeds need cluster version 4: run `sheaf upgrade finalize`".to_owned()));
+    }
+    if let Some(change) = request.feeds {
+        *new.feeds = old.feeds.changed(*change, now).map_err(Error::Invalid)?;
+    }
     let changes = [
+        ("change_life", set(&mut new.change_life, request.change_life.map(Some))),
         ("balancing", set(&mut new.is_balancing, request.is_balancing)),
         ("replace_after", set(&mut new.replace_after, request.replace_after)),
         ("session_life", set(&mut new.session_life, request.session_life)),
