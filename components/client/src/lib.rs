@@ -40,7 +40,7 @@ pub use crate::core::{
 };
 pub use error::{Cause, Error, Result};
 #[cfg(feature = "grpc")]
-pub use grpc::{Credentials, Options, Split};
+pub use grpc::{Credentials, Options, Split, Watch};
 #[cfg(feature = "grpc")]
 pub use kv::{Checksum, Client, Session, Swap, Ttl, Write};
 #[cfg(feature = "grpc")]
@@ -49,6 +49,7 @@ pub use loader::Loader;
 pub use txn::{Heart, Transaction};
 pub use types::{
     Answer, ClusterId, CompareAndSwap, Epoch, KeyMode, KeyRange, KeyspacePart, Outcome, Pair, PeerId,
-    PeerIdentity, PeerRole, Region, RegionId, Scan, SessionRefusal, StoreId,
+    PeerIdentity, PeerRole, Region, RegionId, Scan, SessionRefusal, StoreId, WallTime,
+    feed::{Change, Changes, Cursor, Edit, WatchError},
     txn::{KeyError, Timestamp},
 };

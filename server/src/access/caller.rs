@@ -73,6 +73,11 @@ impl Caller {
         self.certificate().map_or("anonymous", |certificate| &certificate.name)
     }
 
+    /// Returns the name under which the caller's connections share a limit.
+    pub(crate) fn quota_name(&self) -> String {
+        self.certificate().map_or_else(|| self.address.ip().to_string(), |own| own.name.clone())
+    }
+
     pub(super) fn origin(&self) -> Origin<'_> {
         let role = self.rights.role.map_or("none", AccessRole::name);
         Origin { name: self.name(), role, address: self.address.to_string() }
@@ -196,6 +201,14 @@ impl Caller {
             query.ranges_mut().into_iter().for_each(|ranges| self.cut(ranges));
         }
         self.check_keys(method, |on_key, on_range| query.change_keys(on_key, on_range)).map(|()| query)
+    }
+
+    /// Checks that the caller may use all keys of a range.
+    pub(crate) fn check_range(&self, method: &str, range: &KeyRange) -> Result<(), String> {
+        self.check_keys(method, |_, on_range| {
+            on_range(&mut range.clone());
+            Ok(())
+        })
     }
 
     /// Lets a store's certificate make only the requests with which its lock resolver cleans up.

@@ -110,6 +110,17 @@ pub(crate) fn settings_target(change: &wire::ChangeSettings) -> String {
         time("merge_after", change.merge_after_millis),
         time("backup_max_age", change.backup_max_age_millis),
         time("version_life", change.version_life_millis),
+        time("change_life", change.change_life_millis),
+        change
+            .feeds
+            .as_ref()
+            .and_then(|it| it.created.as_ref())
+            .map(|new| format!("feed {} is created", new.name)),
+        change
+            .feeds
+            .as_ref()
+            .filter(|it| !it.dropped_ids.is_empty())
+            .map(|it| format!("feeds {:?} are dropped", it.dropped_ids)),
         time("scrub_every", change.scrub_every_millis),
         change.voter_count.map(|count| format!("copies = {count}")),
         change.balance_by.as_ref().map(|on| format!("balance_by = {}", on.kinds.join(","))),

@@ -64,7 +64,13 @@ const RULES: &[(&str, &[&str], Rule)] = &[
     (INSPECT, &["ListAudit", "ListLocks"], Rule::For(&[Operator, Store])),
     (BACKUP, &["Hold", "Pin", "Unpin", "Fence"], OPERATE),
     // The line of `Pin` stands for all reads of that pin, which would else rotate every change out of the trail.
-    (BACKUP, &["Look", "Confirm", "Release", "ReadPin", "GetRestores"], Rule::For(&[Operator])),
+    (
+        BACKUP,
+        &["Look", "Confirm", "Release", "ReadPin", "GetRestores", "ReportSaved"],
+        Rule::For(&[Operator]),
+    ),
+    ("/sheaf.changes.v1.Changes/", &["Watch"], USE),
+    ("/sheaf.admin.v1.Journal/", &["Ask"], Rule::For(&[Store])),
     (RECOVERY, &["Plan", "Verify"], Rule::For(&[Operator])),
     (RECOVERY, &["Advance"], OPERATE),
     (RECOVERY, &["Survey"], Rule::For(&[Store])),

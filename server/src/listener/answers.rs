@@ -212,12 +212,15 @@ impl HttpBody for LeavingBody {
     }
 }
 
-/// Gives a message that is too large the code that gRPC prescribes. tonic says `OUT_OF_RANGE`, which no service of ours does.
+/// Gives a message that is too large the code that gRPC prescribes. tonic says `OUT_OF_RANGE`, as does a watch that has fallen behind.
 pub(super) fn correct_status(headers: &mut HeaderMap) {
-    if let Some(code) = headers.get_mut(Status::GRPC_STATUS)
-        && Code::from_bytes(code.as_bytes()) == Code::OutOfRange
+    if headers
+        .get(Status::GRPC_STATUS)
+        .is_some_and(|code| Code::from_bytes(code.as_bytes()) == Code::OutOfRange)
+        && Status::from_header_map(headers)
+            .is_some_and(|status| status.message().contains("message length too large"))
     {
-        *code = (Code::ResourceExhausted as i32).into();
+        headers.insert(Status::GRPC_STATUS, (Code::ResourceExhausted as i32).into());
     }
 }
 

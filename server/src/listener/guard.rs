@@ -31,6 +31,7 @@ use super::{
     memory::ConnectionMemory,
     requests::{ArrivingBody, Messages},
     rewrite::{Form, RewrittenBody, UNPACKER_BYTES},
+    unbuffered::Unbuffered,
 };
 use crate::{
     access::{Caller, Change, Rule},
@@ -240,6 +241,7 @@ where
                                 .map_or(tonic::Code::Ok, |status| status.code()),
                         );
                     }
+                    Unbuffered::install(&mut response);
                     let admitted = response.extensions_mut().remove::<Admitted>();
                     response.map(|body| Body::new(LeavingBody::new(body, memory, unread, admitted)))
                 })

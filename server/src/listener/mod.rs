@@ -8,6 +8,7 @@ mod handshake;
 mod memory;
 mod requests;
 mod rewrite;
+mod unbuffered;
 
 use std::{
     io,
@@ -33,6 +34,7 @@ use tokio::{
 pub(crate) use self::{
     answers::Admitted,
     memory::{ConnectionMemory, HeldBytes, PendingRequests},
+    unbuffered::Unbuffered,
 };
 use self::{answers::Unread, first_bytes::FirstBytes, guard::Guard};
 use crate::{

@@ -58,6 +58,7 @@ fn set_by_settings(settings: &ClusterSettings, now: WallTime) {
     let taken_at = settings.last_backup.as_ref().map(|last| last.taken_at).unwrap_or_default();
     gauge!(names::BACKUP_LAST_SECONDS).set(taken_at.0 as f64 / 1_000.0);
     gauge!(names::BACKUP_OVERDUE).set(u8::from(settings.is_backup_overdue(now)));
+    gauge!(names::BACKUP_LAG).set(settings.feeds.backup_lag(now).map(|(_, lag)| lag).unwrap_or_default());
     gauge!(names::TXN_SAFE_POINT_LAG).set(settings.safe_point_lag(now));
     gauge!(names::RESTORE_OPEN).set(u8::from(settings.restore.is_some()));
 }

@@ -95,3 +95,17 @@ pub(crate) const FENCE_REPORT_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The longest wait for the next fence of those that a store has begun.
 pub(crate) const FENCE_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The watches that one store serves, and those of one certificate name or, without TLS, of one host.
+pub(crate) const WATCHES_MAX: usize = 1_024;
+pub(crate) const CALLER_WATCHES_MAX: usize = 256;
+
+/// The watches that gather a page at a time.
+pub(crate) const WATCH_PAGES_MAX: usize = 8;
+
+/// The most bytes of a watch's request, and of a call between stores for it: a few keys.
+pub(crate) const WATCH_REQUEST_BYTES_MAX: usize = 16 << 10;
+pub(crate) const JOURNAL_CALL_BYTES_MAX: usize = 128 << 10;
+
+/// The time for which a watch waits until this store hears of a new feed. Placement sends the settings each second.
+pub(crate) const FEED_WAIT: Duration = Duration::from_secs(3);

@@ -1,6 +1,7 @@
 //! The services of the one port. They decode requests, ask the store or placement, and encode the answers.
 
 mod admin;
+mod changes;
 mod deadline;
 mod health;
 mod limits;
@@ -37,8 +38,9 @@ impl Services {
         use proto::{
             admin::{
                 admin_server::AdminServer, backup_server::BackupServer, inspect_server::InspectServer,
-                recovery_server::RecoveryServer,
+                journal_server::JournalServer, recovery_server::RecoveryServer,
             },
+            changes::changes_server::ChangesServer,
             etcdserverpb::{cluster_server::ClusterServer, kv_server::KvServer},
             health::health_server::HealthServer,
             keyspacepb::keyspace_server::KeyspaceServer,
@@ -70,6 +72,14 @@ impl Services {
             )
             .add_service(AdminServer::new(admin::Admin::new(state())))
             .add_service(BackupServer::new(admin::backup::Backup(state())))
+            .add_service(
+                ChangesServer::new(changes::Changes::new(state()))
+                    .max_decoding_message_size(limits::WATCH_REQUEST_BYTES_MAX),
+            )
+            .add_service(
+                JournalServer::new(changes::journal::Journal(state()))
+                    .max_decoding_message_size(limits::JOURNAL_CALL_BYTES_MAX),
+            )
             .add_service(InspectServer::new(admin::inspect::Inspect(state())))
             .add_service(
                 RecoveryServer::new(admin::recovery::Recovery(state()))

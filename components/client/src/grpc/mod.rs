@@ -12,6 +12,7 @@ mod message;
 mod placement;
 mod timestamps;
 mod unary;
+mod watch;
 
 use std::{
     collections::BTreeMap,
@@ -29,6 +30,7 @@ use parking_lot::{Mutex, RwLock};
 pub use placement::Split;
 use tokio::time::{Instant, sleep, timeout};
 use types::{ClusterId, KeyMode, KeyRange, KeyspacePart, PeerIdentity, Region, StoreId, txn::Timestamp};
+pub use watch::Watch;
 
 use self::{link::Link, lookups::Routing, placement::Placement, timestamps::Timestamps};
 use crate::{

@@ -379,7 +379,7 @@ fn check_header(header: Option<pdpb::ResponseHeader>) -> Result<u64, String> {
 }
 
 /// Returns the innermost error, because the outer ones only say "transport error".
-fn innermost(error: &dyn std::error::Error) -> String {
+pub(super) fn innermost(error: &dyn std::error::Error) -> String {
     let mut error = error;
     while let Some(source) = error.source() {
         error = source;

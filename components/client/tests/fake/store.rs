@@ -486,7 +486,11 @@ fn apply(state: &mut State, command: Command) -> Outcome {
             }
             return Outcome::Swapped { is_swapped, previous };
         }
-        Command::Placement(_) | Command::Fence { .. } | Command::RemoveExpired { .. } | Command::Txn(_) => {
+        Command::Placement(_)
+        | Command::Fence { .. }
+        | Command::Feeds(_)
+        | Command::RemoveExpired { .. }
+        | Command::Txn(_) => {
             unreachable!("not sent here")
         }
     }

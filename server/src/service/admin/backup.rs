@@ -3,10 +3,10 @@
 use std::{pin::pin, sync::Arc, time::Duration};
 
 use futures::{StreamExt, stream};
-use placement::{AllocateTimestamps, GetRestores};
+use placement::{AllocateTimestamps, ChangeSettings, GetRestores};
 use proto::{
     admin::{self, CutRequest, FenceReport, FenceRequest, backup_server},
-    placement as wire,
+    placement as wire, vocabulary,
 };
 use store::{Proposal, RequestContext, Responder, Store};
 use tokio::{
@@ -15,7 +15,7 @@ use tokio::{
     time::{sleep, timeout},
 };
 use tonic::{Request, Response, Status};
-use types::{Command, CutStep, Feature, KeyRange, PinRead, RegionId};
+use types::{Command, CutStep, Feature, KeyRange, PinRead, RegionId, feed::Feed, txn::Timestamp};
 
 use super::status_of;
 use crate::{
@@ -91,6 +91,13 @@ impl backup_server::Backup for Backup {
     async fn get_restores(&self, _: Request<wire::GetRestores>) -> Reply<wire::Restores> {
         let restores = self.with_owners()?.call(GetRestores {}).await.map_err(status_of)?;
         Ok(Response::new((*restores).into()))
+    }
+
+    async fn report_saved(&self, request: Request<vocabulary::Feed>) -> Reply<wire::ChangeSettingsResponse> {
+        let vocabulary::Feed { id, saved_ts, .. } = request.into_inner();
+        let report = ChangeSettings::of_saved(Feed { id, saved_ts: Timestamp(saved_ts), ..Feed::default() });
+        self.0.started()?.call(report).await.map_err(status_of)?;
+        Ok(Response::new(wire::ChangeSettingsResponse {}))
     }
 
     async fn fence(&self, request: Request<FenceRequest>) -> Reply<FenceReport> {

@@ -8,7 +8,7 @@ use std::{
 
 use futures::future::{join_all, try_join_all};
 use placement::{
-    AllocateIds, GetAllStores, RegisterStore, RetireLostStore,
+    AllocateIds, ChangeSettings, GetAllStores, RegisterStore, RetireLostStore,
     core::recovery::{self, Step},
 };
 use proto::admin::{self, recovery_client::RecoveryClient, recovery_server};
@@ -16,6 +16,7 @@ use tokio::{task::spawn_blocking, time::timeout};
 use tonic::{Request, Response, Status, transport::Channel};
 use types::{
     ClusterSettings, Feature, PlacementSurvey, RecoveryOrder, RecoveryPlan, RegionId, StoreId, StoreSurvey,
+    feed::FeedsChange,
 };
 
 use crate::{
@@ -128,6 +129,7 @@ impl Recovery {
             let (log, row) = (Arc::clone(&running.log), settings.clone());
             let written = spawn_blocking(move || LocalRows::write_settings(&*log, row)).await;
             written.map_err(unavailable)?.map_err(unavailable)?;
+            running.store.set_feeds(&settings.feeds, settings.change_life);
             self.0.access.set_settings(settings);
         }
         Ok(())
@@ -192,6 +194,11 @@ impl recovery_server::Recovery for Recovery {
                 if let Err(error) = running.call(RegisterStore { record }).await {
                     tracing::info!(%error, "a survivor is not registered yet");
                 }
+            }
+        } else if let RecoveryOrder::DropFeeds(dropped_ids) = order {
+            let change = ChangeSettings::of_feeds(FeedsChange { dropped_ids, ..FeedsChange::default() });
+            if let Err(error) = running.call(change).await {
+                tracing::info!(%error, "the feeds are not dropped yet");
             }
         } else if let RecoveryOrder::Settings(settings) = order {
             self.keep_settings(*settings).await?;
