@@ -11,10 +11,11 @@ use futures::{
     future::{Either, select},
     stream,
 };
-use types::{KeyMode, KeyRange, Pacer, StoredPair, WallTime};
+use types::{KeyMode, KeyRange, Pacer, StoredPair, WallTime, feed::Position};
 
 use crate::{
     BackupId, Error, Guarantee, Manifest, Objects, Origin, Progress, Repository, Result, Stores,
+    changes::Link,
     cut::{
         Cut, Piece, check_whole,
         flaws::{Flaws, UNCHECKED, disputed_region},
@@ -94,7 +95,7 @@ impl<O: Objects> Repository<O> {
         let (cut, mut ranges) = loop {
             let cut = match kept.take() {
                 Some(cut) => cut,
-                None => Cut::take_whole(stores, &KeyRange::ALL, kind).await?,
+                None => self.linked_cut(stores, kind).await?,
             };
             self.put_json(id, CUT, &cut).await?;
             match upload.copy(&cut).await {
@@ -112,9 +113,10 @@ impl<O: Objects> Repository<O> {
                 range.state.push_str(UNCHECKED);
             }
         }
-        let (&Cut { taken_at_millis, held_millis, ts, .. }, guarantee) = (&cut, options.guarantee);
+        let (&Cut { taken_at_millis, held_millis, ts, changes, .. }, guarantee) = (&cut, options.guarantee);
         let (origin, timestamp) = (options.origin.clone(), (ts > 0).then(|| ts.to_string()));
-        let manifest = Manifest { id, origin, guarantee, taken_at_millis, held_millis, timestamp, ranges };
+        let manifest =
+            Manifest { id, origin, guarantee, taken_at_millis, held_millis, timestamp, changes, ranges };
         self.finish(&manifest, stores.draw_pin_id()).await?;
         cut.unpin(stores).await;
         if let Ok(cluster_id) = options.origin.cluster_id.parse() {
@@ -127,10 +129,8 @@ impl<O: Objects> Repository<O> {
     /// Returns the id that [`Repository::create`] would use, and whether it would resume. It changes nothing.
     pub async fn plan_backup(&self, options: &CreateOptions) -> Result<(BackupId, bool)> {
         // The backups of a second cluster would push those of the first one out of every retention.
-        if let Some(newest) = self.newest_manifest().await?
-            && newest.origin.cluster_id != options.origin.cluster_id
-        {
-            return Err(Error::OtherCluster(newest.origin.cluster_id));
+        if let Some(other) = self.cluster_id().await?.filter(|id| *id != options.origin.cluster_id) {
+            return Err(Error::OtherCluster(other));
         }
         let listing = self.list().await?;
         Ok(match (listing.complete.last().copied(), listing.unfinished.last().copied()) {
@@ -143,6 +143,19 @@ impl<O: Objects> Repository<O> {
         })
     }
 
+    /// Returns the cluster of the backups, or of the changes that wait for their first one.
+    async fn cluster_id(&self) -> Result<Option<String>> {
+        if let Some(newest) = self.newest_manifest().await? {
+            return Ok(Some(newest.origin.cluster_id));
+        }
+        for segment in self.segments().await? {
+            if let Some(content) = unless_damaged(self.segment(segment).await)? {
+                return Ok(Some(content.header.cluster_id));
+            }
+        }
+        Ok(None)
+    }
+
     /// Returns the newest manifest that is sound. Damage must neither prevent the next backup nor let another cluster in.
     async fn newest_manifest(&self) -> Result<Option<Manifest>> {
         for id in self.list().await?.complete.into_iter().rev() {
@@ -151,6 +164,19 @@ impl<O: Objects> Repository<O> {
             }
         }
         Ok(None)
+    }
+
+    /// Takes a cut, and notes its place among the repository's changes. Without placement it has none, and is still a backup.
+    async fn linked_cut(&self, stores: &impl Stores, guarantee: Guarantee) -> Result<Cut> {
+        let newest = self.segments().await?.pop();
+        let mut cut = Cut::take_whole(stores, &KeyRange::ALL, guarantee).await?;
+        if let Some(segment) = newest
+            && let Ok(ts) = stores.timestamp().await
+        {
+            cut.changes =
+                Some(Link { feed_id: segment.feed_id, after: segment.to, ready: Position::end_of(ts) });
+        }
+        Ok(cut)
     }
 
     /// Returns the cut of an interrupted command, if the stores still have it.
@@ -285,6 +311,7 @@ impl<'a, O: Objects, S: Stores> Upload<'a, O, S> {
             pair_count,
             data_bytes,
             object_bytes: object.len() as u64,
+            rolled_by: None,
         };
         // Some servers leave a part of an object when they die.
         if !chunk.is_among(&self.leftovers) {

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use types::{OpenRestore, RegionId, StoreId};
 
-use crate::{BackupId, KeyFlaw};
+use crate::{BackupId, KeyFlaw, Window};
 
 /// The reason for which a procedure has ended early.
 #[derive(Debug, thiserror::Error)]
@@ -43,6 +43,9 @@ pub enum Error {
     /// The repository lacks this backup, or has none at all.
     #[error("there is no such complete backup")]
     NoBackup(Option<BackupId>),
+    /// The times that could be restored.
+    #[error("no backup with its changes covers that time")]
+    NotCovered(Vec<Window>),
     #[error("no backup is intact")]
     NoSoundBackup,
     #[error("backup {id} stays: {reason}")]

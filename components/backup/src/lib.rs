@@ -10,8 +10,10 @@
 //! The procedures are futures over the [ports](Stores), and need no runtime. The command line gives them gRPC and S3, and the
 //! simulator polls the same code under its faults. The crate must not know sockets, files, clocks, or the inside of a store.
 //!
-//! Start reading at `cut/mod.rs`, then `repository/mod.rs`, `create.rs` and `restore/mod.rs`.
+//! Start reading at `cut/mod.rs`, then `repository/mod.rs`, `create.rs` and `restore/mod.rs`. `changes/mod.rs` adds the
+//! continuous backup.
 
+mod changes;
 mod create;
 mod cut;
 mod error;
@@ -25,6 +27,7 @@ mod restore;
 mod verify;
 
 pub use self::{
+    changes::{Segment, Window, care::CheckedChanges, follow::FollowEvent},
     create::{CreateOptions, Created},
     cut::{
         Guarantee, check_whole,
@@ -32,7 +35,7 @@ pub use self::{
         reader::Reader,
     },
     error::{Error, Result},
-    ports::{Objects, Stores, Target},
+    ports::{Objects, Source, Stores, Target},
     progress::Progress,
     prune::{Disposition, Pruned, Pruning, Retention},
     repository::{

@@ -82,3 +82,18 @@ pub(crate) const DIFFERENCES_LISTED_MAX: usize = 10;
 
 /// The cuts with held writes that such a comparison takes to find all replicas at one index.
 pub(crate) const DIFFERENCE_CUTS_MAX: u32 = 3;
+
+/// The time and the bytes at which a segment of changes ends. A disaster loses the segment that is being filled.
+pub(crate) const SEGMENT_TIME: Duration = Duration::from_secs(5);
+pub(crate) const SEGMENT_BYTES: usize = 8 << 20;
+/// The most bytes of a segment: a full one, and a page with the largest pair.
+pub(crate) const SEGMENT_BYTES_MAX: u64 = 32 << 20;
+
+/// The pause before a continuous backup repeats a backup that has failed.
+pub(crate) const BASE_PAUSE: Duration = Duration::from_secs(10);
+
+/// The interval at which it checks that its changes still follow a backup. That lists the whole repository.
+pub(crate) const BASE_CHECK_INTERVAL: Duration = Duration::from_mins(15);
+
+/// The memory for the changes that a restore folds at a time. With more changed keys, it reads all segments several times.
+pub(crate) const FOLD_BYTES_MAX: usize = 512 << 20;

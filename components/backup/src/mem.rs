@@ -120,6 +120,10 @@ impl Stores for MemCluster {
         ready(Ok(None))
     }
 
+    fn timestamp(&self) -> impl Future<Output = Result<Timestamp>> {
+        ready(Ok(Timestamp::at(self.wall())))
+    }
+
     async fn step(&self, _: StoreId, step: CutStep, pin_id: u64) -> Result<CutReport> {
         yield_once().await;
         let (mut pins, last_index) = (self.pins.borrow_mut(), self.applied.get());

@@ -5,10 +5,12 @@ use std::{collections::BTreeMap, time::Duration};
 use bytes::Bytes;
 use types::{
     CutReport, CutStep, Instant, KeyRange, OpenRestore, Page, Pair, PinRead, RegionRoute, Restores, StoreId,
-    StoredPair, txn::Timestamp,
+    StoredPair,
+    feed::{Change, Position},
+    txn::Timestamp,
 };
 
-use crate::Result;
+use crate::{CreateOptions, FollowEvent, Result};
 
 /// A directory or a bucket. A put is atomic, and durable when it returns.
 pub trait Objects {
@@ -44,6 +46,9 @@ pub trait Stores {
     /// that timestamp has a lock there any more.
     fn settle(&self, range: &KeyRange) -> impl Future<Output = Result<Option<(KeyRange, Timestamp)>>>;
 
+    /// Returns a new timestamp of the cluster.
+    fn timestamp(&self) -> impl Future<Output = Result<Timestamp>>;
+
     fn step(&self, store_id: StoreId, step: CutStep, pin_id: u64) -> impl Future<Output = Result<CutReport>>;
 
     fn read(&self, store_id: StoreId, read: PinRead) -> impl Future<Output = Result<Page>>;
@@ -59,6 +64,20 @@ pub trait Stores {
 
     /// Returns a number that no other command has, for a pin or a claim.
     fn draw_pin_id(&self) -> u64;
+}
+
+/// The feed of all keys that a continuous backup saves.
+pub trait Source {
+    fn feed_id(&self) -> u64;
+
+    /// Returns the changes after a position with keys in stored form, and the position after them; `None` if some are gone.
+    /// Without a position it returns one from now. It waits while the cluster is unavailable, and may be dropped.
+    fn next(&self, after: Option<Position>) -> impl Future<Output = Result<Option<(Vec<Change>, Position)>>>;
+
+    /// Returns the choices for a backup that begins now.
+    fn options(&self) -> CreateOptions;
+
+    fn on_event(&self, event: FollowEvent);
 }
 
 /// The cluster that a restore writes. Keys are in their stored form, and each write happens once.

@@ -8,13 +8,12 @@ use std::{
     time::Duration,
 };
 
-use futures::{StreamExt, TryStreamExt, stream};
 use types::KeyRange;
 
 use crate::{
     BackupId, Entry, Error, Listing, Objects, Progress, Repository, Result, State, Verified,
     error::unless_damaged,
-    limits::{CONCURRENCY, SWEEP_ATTEMPTS_MAX},
+    limits::SWEEP_ATTEMPTS_MAX,
     repository::{
         CUT, MANIFEST, STARTED,
         claim::{Claim, Holder},
@@ -73,6 +72,7 @@ pub struct Pruned {
     pub spared: Vec<BackupId>,
     pub chunk_count: u64,
     pub freed_bytes: u64,
+    pub segment_count: u64,
     /// An unfinished backup, which may need any chunk. Then none was deleted.
     pub waits_for: Option<BackupId>,
     /// The newest backup with a damaged manifest. The chunks stay that it may name, for a sound copy may turn up.
@@ -99,7 +99,16 @@ impl<O: Objects> Repository<O> {
         let sound = self.newest_sound(&mut entries, &mut failed, progress).await?;
         let (mut pruning, mut newer_count) = (Pruning { forgotten, failed, ..Pruning::default() }, 0);
         for entry in entries.into_iter().rev() {
-            let disposition = retention.disposition(&entry, sound.as_ref(), newer_count)?;
+            let next = pruning
+                .backups
+                .iter()
+                .find(|(it, how)| it.state == State::Complete && *how != Disposition::Removed);
+            // A backup with changes serves the times until the next one.
+            let served_until =
+                next.map(|(next, _)| next).filter(|_| entry.link().is_some()).unwrap_or(&entry);
+            let is_wanted =
+                sound.as_ref().is_some_and(|sound| retention.keeps(served_until, sound, newer_count));
+            let disposition = retention.disposition(&entry, sound.as_ref(), is_wanted)?;
             if entry.state == State::Complete && disposition == Disposition::Removed {
                 assert!(
                     sound.as_ref().is_some_and(|it| it.id > entry.id),
@@ -143,8 +152,8 @@ impl<O: Objects> Repository<O> {
         self.drop_late_claims(pruning.with_disposition(Disposition::Verified).next().map(|sound| sound.id))
             .await?;
         let unused = self.unused_chunks(&mut pruned).await?;
-        let deletions = stream::iter(unused.keys()).map(|name| self.objects.delete(name));
-        deletions.buffer_unordered(CONCURRENCY).try_collect::<()>().await?;
+        self.delete_all(unused.keys().cloned()).await?;
+        pruned.segment_count = self.prune_changes().await?;
         self.drop_orphaned_marks().await?;
         // Last, because a full disk takes no mark.
         for verified in &pruning.failed {
@@ -225,8 +234,8 @@ impl<O: Objects> Repository<O> {
 }
 
 impl Retention {
-    /// Decides on a backup, of which `newer_count` complete ones stay. Fails if the caller has named one that must stay.
-    fn disposition(self, entry: &Entry, sound: Option<&Entry>, newer_count: usize) -> Result<Disposition> {
+    /// Decides on a backup, which the rules may want. Fails if the caller has named one that must stay.
+    fn disposition(self, entry: &Entry, sound: Option<&Entry>, is_wanted: bool) -> Result<Disposition> {
         let is_named = self.removed == Some(entry.id);
         let needed = |disposition, reason| {
             if is_named { Err(Error::Needed { id: entry.id, reason }) } else { Ok(disposition) }
@@ -242,7 +251,7 @@ impl Retention {
             entry.summary.iter().zip(&sound.summary).any(|(own, other)| own.cluster_id != other.cluster_id);
         if entry.id == sound.id {
             needed(Disposition::Verified, "it is the newest intact one")
-        } else if !is_named && (entry.id > sound.id || self.keeps(entry, sound, newer_count)) {
+        } else if !is_named && (entry.id > sound.id || is_wanted) {
             Ok(Disposition::Kept)
         } else if let Some(cluster_id) = entry.restored_into.filter(|_| !self.forgets_restores) {
             needed(Disposition::Restoring(cluster_id), "a restore of it has not ended")
@@ -251,6 +260,7 @@ impl Retention {
         }
     }
 
+    /// Applies the rules to a backup, behind which `newer_count` complete ones stay.
     fn keeps(self, entry: &Entry, sound: &Entry, newer_count: usize) -> bool {
         // The time of the id stands in if the manifest is damaged.
         let taken_at = |entry: &Entry| {

@@ -71,7 +71,7 @@ impl<O: Objects> Repository<O> {
 
 impl Damage {
     /// Returns the damage that an error shows, or the error if it is of another kind.
-    fn of(error: Error, backups: Vec<BackupId>, chunk: Option<Chunk>) -> Result<Damage> {
+    pub(crate) fn of(error: Error, backups: Vec<BackupId>, chunk: Option<Chunk>) -> Result<Damage> {
         if let Error::Damaged { object, cause } = error {
             Ok(Damage { object, cause, backups, chunk })
         } else {

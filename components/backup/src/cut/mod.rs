@@ -44,6 +44,7 @@ use types::{CutReport, CutStep, KeyRange, Page, PinRead, RegionId, Restores, Sto
 use self::flaws::Flaws;
 use crate::{
     Error, Result, Stores,
+    changes::Link,
     limits::{
         APPLY_WAIT, CUT_ATTEMPTS_MAX, CUT_PAUSE, DRAIN_GROWTH, DRAIN_MAX, DRAIN_POLL, PIN_TIMEOUT,
         READ_PASSES, READ_PAUSE, READ_TIMEOUT, ROUND_TRIP_MAX, ROUND_TRIP_NEAR, STEP_TIMEOUT,
@@ -75,6 +76,8 @@ pub(crate) struct Cut {
     /// The timestamp of transactions, or zero.
     #[serde(default)]
     pub(crate) ts: u64,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) changes: Option<Link>,
     /// Ascending, without a gap.
     pub(crate) pieces: Vec<Piece>,
     /// The stores whose last read has failed. They are asked last.
@@ -192,6 +195,7 @@ impl Cut {
                 walls.sort_unstable();
                 Ok(Cut {
                     pin_id: rounds.pin_id,
+                    changes: None,
                     stores: rounds.members.iter().map(|store_id| store_id.0).collect(),
                     guarantee,
                     taken_at_millis: walls.get(walls.len() / 2).copied().unwrap_or_default(),

@@ -4,7 +4,8 @@ use serde::Serialize;
 use types::KeyRange;
 
 use crate::{
-    BackupId, Guarantee, Objects, Repository, Result, Totals, cut::flaws::UNCHECKED, error::unless_damaged,
+    BackupId, Guarantee, Objects, Repository, Result, Totals, changes::Link, cut::flaws::UNCHECKED,
+    error::unless_damaged,
 };
 
 /// One backup of a repository.
@@ -38,6 +39,7 @@ pub struct Summary {
     pub guarantee: Guarantee,
     pub taken_at_millis: u64,
     pub totals: Totals,
+    pub(crate) link: Option<Link>,
 }
 
 impl<O: Objects> Repository<O> {
@@ -67,6 +69,7 @@ impl<O: Objects> Repository<O> {
                 entry.summary = manifest.map(|manifest| Summary {
                     totals: manifest.totals(&KeyRange::ALL),
                     cluster_id: manifest.origin.cluster_id,
+                    link: manifest.changes,
                     guarantee: manifest.guarantee,
                     taken_at_millis: manifest.taken_at_millis,
                 });

@@ -30,3 +30,18 @@ pub(crate) mod range {
         Bounds::deserialize(deserializer).map(|Bounds(start_key, end_key)| KeyRange { start_key, end_key })
     }
 }
+
+/// A position is a text, because JSON's numbers end at 2^53 in many programs.
+pub(crate) mod position {
+    use serde::{Deserialize, Deserializer, Serializer, de::Error};
+    use types::feed::Position;
+
+    pub(crate) fn serialize<S: Serializer>(position: &Position, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_str(position)
+    }
+
+    pub(crate) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Position, D::Error> {
+        Position::parse(&String::deserialize(deserializer)?)
+            .ok_or_else(|| D::Error::custom("it is no position"))
+    }
+}

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use types::KeyRange;
 
 use super::encoded;
-use crate::{BackupId, Error, Guarantee, cut::flaws::disputed_region};
+use crate::{BackupId, Error, Guarantee, changes::Link, cut::flaws::disputed_region};
 
 /// The description of a complete backup. It names all chunks, also those that earlier backups have uploaded.
 #[derive(Debug, Serialize, Deserialize)]
@@ -22,6 +22,9 @@ pub struct Manifest {
     /// The timestamp at which it shows the keys of transactions. A text, like the cluster's id.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub timestamp: Option<String>,
+    /// `None` if the repository had no changes when the backup was taken.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) changes: Option<Link>,
     /// Ascending, and over all keys.
     pub(crate) ranges: Vec<Range>,
 }
@@ -64,6 +67,9 @@ pub(crate) struct Chunk {
     /// The bytes of keys and values.
     pub(crate) data_bytes: u64,
     pub(crate) object_bytes: u64,
+    /// The claim of the restore that has written it. No stored manifest has such a chunk.
+    #[serde(skip)]
+    pub(crate) rolled_by: Option<u64>,
 }
 
 /// The sums over the chunks of a backup.
@@ -139,7 +145,9 @@ impl Manifest {
             Err("has a gap between its ranges".to_owned())
         } else if !self.ranges.iter().all(is_inside)
             || !self.chunks().is_sorted_by(|left, right| left.first_key < right.first_key)
-            || !self.chunks().all(|chunk| Chunk::uploader(&chunk.name()).is_some())
+            || !self
+                .chunks()
+                .all(|chunk| Chunk::uploader(&Chunk::name_of(chunk.backup, &chunk.sha256)).is_some())
         {
             Err("has malformed chunks".to_owned())
         } else {
@@ -150,7 +158,10 @@ impl Manifest {
 
 impl Chunk {
     pub(crate) fn name(&self) -> String {
-        Chunk::name_of(self.backup, &self.sha256)
+        match self.rolled_by {
+            Some(number) => format!("rolled/{number}/{}", self.sha256),
+            None => Chunk::name_of(self.backup, &self.sha256),
+        }
     }
 
     pub(crate) fn name_of(backup: BackupId, sha256: &str) -> String {

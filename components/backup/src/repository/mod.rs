@@ -78,7 +78,11 @@ impl<O: Objects> Repository<O> {
     async fn check_key(&self) -> Result<()> {
         let Listing { complete, unfinished, .. } = self.list().await?;
         let manifests = complete.iter().rev().map(|id| name_of(*id, MANIFEST));
-        for name in manifests.chain(complete.union(&unfinished).map(|id| name_of(*id, STARTED))) {
+        let has_backup = !complete.is_empty() || !unfinished.is_empty();
+        let segment = if has_backup { None } else { self.segments().await?.pop().map(crate::Segment::name) };
+        for name in
+            manifests.chain(complete.union(&unfinished).map(|id| name_of(*id, STARTED))).chain(segment)
+        {
             let Some(object) = self.objects.get(&name).await? else { continue };
             if object.is_empty() && name.ends_with(STARTED) {
                 return if self.key.is_some() { Err(KeyFlaw::Needless.into()) } else { Ok(()) };
@@ -136,7 +140,12 @@ impl<O: Objects> Repository<O> {
     }
 
     async fn chunk_content(&self, name: &str) -> Result<Bytes> {
-        match self.get(name, CHUNK_BYTES_MAX).await {
+        self.get_part(name, CHUNK_BYTES_MAX).await
+    }
+
+    /// Reads a chunk or a segment. The manifests decide about the key, so another one is damage here.
+    pub(crate) async fn get_part(&self, name: &str, bytes_max: u64) -> Result<Bytes> {
+        match self.get(name, bytes_max).await {
             Err(Error::Key(_)) => Err(Error::damaged(name, "is not encrypted as its manifest is")),
             read => read,
         }

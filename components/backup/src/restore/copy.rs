@@ -27,7 +27,7 @@ pub struct Restored {
 }
 
 /// A part of the range, with the chunk that has its pairs.
-pub(super) type Span<'a> = (KeyRange, Option<&'a Chunk>);
+pub(crate) type Span<'a> = (KeyRange, Option<&'a Chunk>);
 
 /// The work of a restore's owner.
 pub(super) struct Transfer<'a, O, C> {
@@ -139,7 +139,7 @@ impl<'a, O: Objects, C: Stores + Target> Transfer<'a, O, C> {
 }
 
 impl<O: Objects> Repository<O> {
-    pub(super) async fn pairs_of(&self, (range, chunk): &Span<'_>) -> Result<Vec<StoredPair>> {
+    pub(crate) async fn pairs_of(&self, (range, chunk): &Span<'_>) -> Result<Vec<StoredPair>> {
         let Some(chunk) = chunk else { return Ok(Vec::new()) };
         let mut pairs = self.pairs(chunk).await?;
         pairs.retain(|pair| range.contains_key(&pair.key));

@@ -2,7 +2,7 @@
 
 use std::cell::Cell;
 
-use types::{KeyRange, StoredPair, WallTime};
+use types::{KeyRange, StoredPair, WallTime, feed::Edit};
 
 use super::{
     Restore,
@@ -57,14 +57,19 @@ impl<O: Objects, C: Stores + Target> Restore<'_, O, C> {
         })
     }
 
-    /// Returns whether the backup has a key in a range. It reads at most two chunks.
+    /// Returns whether the backup has a key in a range. It reads at most two chunks, and perhaps the changes.
     pub async fn has_keys(&self, range: &KeyRange) -> Result<bool> {
         for span in self.manifest.spans(range) {
             if !self.repository.pairs_of(&span).await?.is_empty() {
                 return Ok(true);
             }
         }
-        Ok(false)
+        let mut has_put = false;
+        if let Some(roll) = &self.roll {
+            let take = |edit: Edit| has_put |= matches!(edit.within(range), Some(Edit::Put { .. }));
+            self.repository.replay(roll, &Progress::default(), take).await?;
+        }
+        Ok(has_put)
     }
 
     pub(super) async fn check_empty(&self) -> Result<()> {

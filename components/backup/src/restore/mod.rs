@@ -4,6 +4,7 @@
 //! | --- | --- |
 //! | [`Repository::restore`] | reads placement's record, and chooses the backup |
 //! | [`Restore::claim`] | no pruning takes the backup |
+//! | [`Restore::roll`] | the manifest has the keys of the chosen time, if there is one |
 //! | [`Restore::facts`] | the operator knows which keys go and come. If any go, every chunk is sound |
 //! | [`Restore::run`] | becomes the owner, unless the record has changed. Fences, writes, fences, compares, and ends |
 //!
@@ -16,12 +17,14 @@ mod fence;
 
 use std::cell::Cell;
 
-use types::{KeyRange, OpenRestore, Restores};
+use types::{KeyRange, OpenRestore, Restores, txn::Timestamp};
 
 use self::{copy::Transfer, fence::fence};
 use crate::{
     BackupId, Error, Facts, Listing, Manifest, Objects, Progress, Repository, Restored, Result, Stores,
     Target,
+    changes::roll::Roll,
+    limits::FOLD_BYTES_MAX,
     repository::claim::{Claim, Holder},
 };
 
@@ -30,6 +33,10 @@ use crate::{
 pub struct RestoreOptions {
     /// `None`: the backup of the open restore, or else the newest one.
     pub id: Option<BackupId>,
+    /// The changes before this timestamp are applied to the backup. `None`: that of the open restore, or none.
+    pub at: Option<Timestamp>,
+    /// The memory for the changes; `None`: the default.
+    pub fold_bytes_max: Option<usize>,
     /// The cluster that is written.
     pub cluster_id: u64,
     /// The keys in their stored form.
@@ -53,6 +60,8 @@ pub struct Restore<'a, O, C> {
     /// The record on which the facts and the consent rest.
     seen: Restores,
     claim: Claim,
+    /// The changes that the manifest still lacks.
+    roll: Option<Roll>,
     /// True while a repetition of the command may need the claim.
     keeps_claim: Cell<bool>,
 }
@@ -62,10 +71,17 @@ impl<O: Objects> Repository<O> {
     pub async fn restore<'a, C: Stores + Target>(
         &'a self,
         cluster: &'a C,
-        options: RestoreOptions,
+        mut options: RestoreOptions,
     ) -> Result<Restore<'a, O, C>> {
         let (seen, listing) = (cluster.restores().await?, self.list().await?);
-        let named = options.id.or_else(|| seen.open.as_ref()?.backup_id.parse().ok());
+        let open =
+            seen.open.as_ref().map(|open| open.backup_id.split_once('@').unwrap_or((&open.backup_id, "")));
+        options.at =
+            options.at.or_else(|| open?.1.parse().ok().map(Timestamp).filter(|_| options.id.is_none()));
+        let named = match (options.id.or_else(|| open?.0.parse().ok()), options.at) {
+            (None, Some(at)) => Some(self.base_for(at).await?),
+            (named, _) => named,
+        };
         let id = named.or_else(|| listing.complete.last().copied()).ok_or(Error::NoBackup(None))?;
         let manifest = match earlier_claim(&listing, id, options.cluster_id, &seen) {
             _ if listing.complete.contains(&id) => match self.manifest(id).await {
@@ -78,14 +94,20 @@ impl<O: Objects> Repository<O> {
             None => None,
         };
         let is_own = |open: &OpenRestore| {
-            manifest.as_ref().is_some_and(|it| *open == record_of(it, &options.range, open.owner))
+            manifest.as_ref().is_some_and(|it| *open == record_of(it, &options, open.owner))
         };
         if let Some(other) = seen.open.clone().filter(|open| !is_own(open)) {
             return Err(Error::RestoreOpen(other));
         }
         let holder = Holder::Restore { cluster_id: options.cluster_id, revision: seen.revision };
+        let mut manifest = manifest.ok_or(Error::NoBackup(named))?;
+        let roll = match options.at {
+            Some(at) => Some(self.plan_roll(&mut manifest, at).await?),
+            None => None,
+        };
         Ok(Restore {
-            manifest: manifest.ok_or(Error::NoBackup(named))?,
+            manifest,
+            roll,
             passed_over: listing.unfinished.last().copied().filter(|newer| named.is_none() && *newer > id),
             repository: self,
             cluster,
@@ -113,21 +135,53 @@ impl<O: Objects, C: Stores + Target> Restore<'_, O, C> {
         if is_kept { Ok(claimed) } else { Err(Error::Overtaken(id)) }
     }
 
+    /// Applies the changes up to the chosen time. It writes into the repository, under the claim, and not into the cluster.
+    pub async fn roll(&mut self, progress: &Progress) -> Result<()> {
+        let Some(roll) = &self.roll else { return Ok(()) };
+        if !self.options.replaces && !self.is_resumed() {
+            self.check_empty().await?;
+        }
+        let means = (self.claim.number, self.options.fold_bytes_max.unwrap_or(FOLD_BYTES_MAX));
+        self.repository.roll(&mut self.manifest, roll, &self.options.range, means, progress).await?;
+        self.roll = None;
+        Ok(())
+    }
+
+    /// Reads those changes, and returns the number of them in the range. It changes nothing.
+    pub async fn count_changes(&self, progress: &Progress) -> Result<u64> {
+        let mut count = 0;
+        if let Some(roll) = &self.roll {
+            self.repository
+                .replay(roll, progress, |it| count += u64::from(it.within(&self.options.range).is_some()))
+                .await?;
+        }
+        Ok(count)
+    }
+
+    async fn drop_rolled(&self) {
+        if self.options.at.is_some() {
+            // Pruning removes them too.
+            drop(self.repository.drop_rolled().await);
+        }
+    }
+
     /// Takes the claim back after a failure, unless the command has to be repeated. A claim that stays costs only space.
     pub async fn withdraw(&self) {
         if !self.keeps_claim.get() {
             drop(self.repository.objects.delete(&self.claim.name()).await);
+            self.drop_rolled().await;
         }
     }
 
     /// Writes the range, and checks that the cluster then has exactly the backup's pairs.
     pub async fn run(&self, facts: &Facts, progress: &Progress) -> Result<Restored> {
+        assert!(self.roll.is_none(), "a backup is rolled before it is restored");
         let was_empty = !self.is_resumed() && facts.going.key_count == 0;
         if was_empty {
             // Nobody has agreed to the loss of a key that has come since.
             self.check_empty().await?;
         }
-        let open = record_of(&self.manifest, &self.options.range, self.cluster.draw_owner().await?);
+        let open = record_of(&self.manifest, &self.options, self.cluster.draw_owner().await?);
         self.keeps_claim.set(true);
         let restored = self.run_as(&open, progress).await;
         // No repetition mends damage, and no key was deleted for this backup.
@@ -148,6 +202,7 @@ impl<O: Objects, C: Stores + Target> Restore<'_, O, C> {
         let (restored, ended) = owned?;
         // Without owners the revision stands still. The next backup also releases the claims.
         drop(self.repository.release_claims(self.options.cluster_id, ended.revision.max(1)).await);
+        self.drop_rolled().await;
         Ok(restored)
     }
 }
@@ -193,11 +248,13 @@ fn earlier_claim(listing: &Listing, id: BackupId, cluster_id: u64, seen: &Restor
     })
 }
 
-fn record_of(manifest: &Manifest, range: &KeyRange, owner: u64) -> OpenRestore {
+fn record_of(manifest: &Manifest, options: &RestoreOptions, owner: u64) -> OpenRestore {
     OpenRestore {
-        backup_id: manifest.id.to_string(),
+        backup_id: options
+            .at
+            .map_or_else(|| manifest.id.to_string(), |at| format!("{}@{}", manifest.id, at.0)),
         origin: manifest.origin.cluster_id.clone(),
-        range: range.clone(),
+        range: options.range.clone(),
         owner,
     }
 }

@@ -1,5 +1,6 @@
 //! The procedures over a repository in memory: increments, interruptions at every step, and damage.
 
+mod changes;
 mod disputes;
 mod encryption;
 mod interleavings;

@@ -1,0 +1,89 @@
+//! The check and the removal of segments.
+
+use futures::{StreamExt, TryStreamExt, stream};
+use types::WallTime;
+
+use super::Segment;
+use crate::{Damage, Entry, Objects, Progress, Repository, Result, Window, limits::CONCURRENCY};
+
+/// The result of a check of the segments that some backups lead to.
+#[derive(Debug, Default)]
+pub struct CheckedChanges {
+    pub segment_count: u64,
+    pub damage: Vec<Damage>,
+    /// The times that can be restored without a corrupt segment.
+    pub windows: Vec<Window>,
+    /// The times after the first backup that cannot, although later changes exist.
+    pub gaps: Vec<(WallTime, WallTime)>,
+}
+
+impl<O: Objects> Repository<O> {
+    /// Reads the segments behind the oldest of these backups.
+    pub async fn verify_changes(&self, entries: &[Entry], progress: &Progress) -> Result<CheckedChanges> {
+        let Some(first) = entries.iter().filter_map(Entry::link).min_by_key(|it| (it.feed_id, it.after))
+        else {
+            return Ok(CheckedChanges::default());
+        };
+        let mut segments = self.segments().await?;
+        segments.retain(|it| (it.feed_id, it.to) > (first.feed_id, first.after));
+        let sizes = self.objects.list("changes").await?;
+        let size_of = |segment: Segment| sizes.get(&segment.name()).copied().unwrap_or_default();
+        progress.begin("verifying changes", segments.iter().copied().map(size_of).sum());
+        let checks = stream::iter(segments.clone()).map(|segment| async move {
+            let read = self.segment(segment).await;
+            progress.advance(size_of(segment));
+            read.err().map(|error| Ok((segment, Damage::of(error, Vec::new(), None)?))).transpose()
+        });
+        let found: Result<Vec<_>> = checks.buffered(CONCURRENCY).try_collect().await;
+        // One that was pruned meanwhile is not corrupt.
+        let left = self.segments().await?;
+        let (corrupt, damage): (Vec<_>, Vec<_>) =
+            found?.into_iter().flatten().filter(|(it, _)| left.binary_search(it).is_ok()).unzip();
+        let (segment_count, end) =
+            (segments.len() as u64, segments.last().map(|it| it.to.resolved_ts().time()));
+        segments.retain(|it| corrupt.binary_search(it).is_err());
+        let windows = Window::joined(Window::all(entries, &segments));
+        let froms = [WallTime(first.ready.ts.time().0 + 1)].into_iter().chain(windows.iter().map(|it| it.to));
+        let gaps =
+            froms.zip(windows.iter().map(|it| it.from).chain(end)).filter(|(from, to)| from < to).collect();
+        Ok(CheckedChanges { segment_count, damage, windows, gaps })
+    }
+
+    /// Removes the segments that no backup needs (B7), and the rolled chunks of restores that have ended. Returns the number of
+    /// those segments.
+    pub(crate) async fn prune_changes(&self) -> Result<u64> {
+        // In this order: a backup that the catalog lacks links to the newest of these segments, or to a later one.
+        let mut segments = self.segments().await?;
+        if segments.pop().is_none() {
+            return Ok(0);
+        }
+        self.drop_rolled().await?;
+        let (entries, mut links) = (self.catalog(None).await?, Vec::new());
+        if entries.iter().any(|entry| entry.summary.is_none()) {
+            return Ok(0);
+        }
+        for claim in
+            self.list().await?.claims.into_iter().filter(|claim| entries.iter().all(|it| it.id != claim.id))
+        {
+            links.extend(self.claimed(claim).await?.and_then(|manifest| manifest.changes));
+        }
+        links.extend(entries.iter().filter_map(Entry::link));
+        segments.retain(|it| !links.iter().any(|link| link.feed_id == it.feed_id && link.after <= it.to));
+        self.delete_all(segments.iter().map(|it| it.name())).await?;
+        Ok(segments.len() as u64)
+    }
+
+    /// Removes the rolled chunks whose restore has no claim. A restore writes its claim first.
+    pub(crate) async fn drop_rolled(&self) -> Result<()> {
+        let (names, claims) = (self.objects.list("rolled").await?, self.list().await?.claims);
+        let number_of = |name: &str| name.split('/').nth(1)?.parse::<u64>().ok();
+        let is_left =
+            |name: &String| number_of(name).is_some_and(|number| claims.iter().all(|it| it.number != number));
+        self.delete_all(names.into_keys().filter(is_left)).await
+    }
+
+    pub(crate) async fn delete_all(&self, names: impl Iterator<Item = String>) -> Result<()> {
+        let deletions = stream::iter(names).map(|name| async move { self.objects.delete(&name).await });
+        deletions.buffer_unordered(CONCURRENCY).try_collect().await
+    }
+}

@@ -1,0 +1,184 @@
+//! The continuous backup: the changes of a feed, in *segments* named `changes/FEED/HOUR/FROM-TO`.
+//!
+//! ```text
+//!   segments  ├────┼────┼────┼────┼────┼────┤
+//!   backup         after ─ cut ─ ready                    its Link
+//!   window                       ├──────────┤             the times that can be restored
+//! ```
+//!
+//! A change has the whole value. So replaying the changes in `(after, T]` over the backup gives the state at `T`, whichever of
+//! them the backup has already. For the same reason segments may overlap, and two commands that follow one feed do no harm.
+//!
+//! - **B6** A segment has all changes of its feed in `(FROM, TO]`, in order.
+//! - **B7** Pruning keeps the segments from the `after` of every backup that stays, and the newest one.
+
+pub(crate) mod care;
+pub(crate) mod follow;
+pub(crate) mod roll;
+
+use std::collections::BTreeMap;
+
+use bytes::{Buf, BufMut};
+use serde::{Deserialize, Serialize};
+use types::{
+    WallTime,
+    feed::{Change, Position},
+    txn::Timestamp,
+};
+
+use crate::{
+    BackupId, Entry, Error, Objects, Origin, Repository, Result, State, limits::SEGMENT_BYTES_MAX,
+    repository::encoded,
+};
+
+const HOUR_MS: u64 = 3_600_000;
+
+/// The name of a segment. Those of one feed are ordered by their ends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Segment {
+    pub feed_id: u64,
+    pub to: Position,
+    pub from: Position,
+}
+
+/// The place of a backup among the changes.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct Link {
+    pub(crate) feed_id: u64,
+    /// The end of a segment from before the cut: the backup has all changes up to here.
+    #[serde(with = "encoded::position")]
+    pub(crate) after: Position,
+    /// A timestamp from after the cut: the backup has no later change.
+    #[serde(with = "encoded::position")]
+    pub(crate) ready: Position,
+}
+
+/// The times to which a backup can be rolled forward, both included.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Window {
+    pub id: BackupId,
+    pub from: WallTime,
+    pub to: WallTime,
+}
+
+/// The content of a segment: the length of some JSON in four bytes, that JSON, and each change behind its timestamp.
+pub(crate) struct Content {
+    pub(crate) header: Header,
+    pub(crate) changes: Vec<Change>,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Header {
+    /// The segment's own, so that a renamed one is noticed without a key too.
+    name: String,
+    pub(crate) cluster_id: String,
+    /// As in a manifest. Keyspaces may be newer than the backup.
+    pub(crate) keyspaces: BTreeMap<String, u32>,
+}
+
+impl Segment {
+    pub(crate) fn name(self) -> String {
+        let hour = BackupId::after(None, WallTime(self.to.ts.time().0 / HOUR_MS * HOUR_MS));
+        format!("changes/{}/{hour}/{}-{}", self.feed_id, self.from, self.to)
+    }
+
+    fn parse(name: &str) -> Option<Segment> {
+        let ["changes", feed_id, _, ends] = name.split('/').collect::<Vec<_>>()[..] else { return None };
+        let (from, to) = ends.split_once('-')?;
+        let segment = Segment {
+            feed_id: feed_id.parse().ok()?,
+            to: Position::parse(to)?,
+            from: Position::parse(from)?,
+        };
+        (segment.name() == name).then_some(segment)
+    }
+}
+
+impl Link {
+    /// Returns the segments that follow the backup without a gap. `segments` ascend.
+    pub(crate) fn chain(self, segments: &[Segment]) -> impl Iterator<Item = Segment> {
+        let mut reached = self.after;
+        segments.iter().copied().filter(move |it| {
+            let follows = it.feed_id == self.feed_id && it.from <= reached && reached < it.to;
+            reached = if follows { it.to } else { reached };
+            follows
+        })
+    }
+}
+
+impl Window {
+    /// Returns the windows of the backups that are not known to be corrupt, the oldest first.
+    #[must_use]
+    pub fn all(entries: &[Entry], segments: &[Segment]) -> Vec<Window> {
+        let of = |entry: &Entry| {
+            let link = entry.link()?;
+            let to = link.chain(segments).last()?.to.resolved_ts().next().time();
+            Some(Window { id: entry.id, from: WallTime(link.ready.ts.time().0 + 1), to })
+                .filter(|it| it.from <= it.to)
+        };
+        entries.iter().filter(|entry| entry.state != State::Damaged).filter_map(of).collect()
+    }
+
+    /// Joins the windows that overlap.
+    #[must_use]
+    pub fn joined(mut windows: Vec<Window>) -> Vec<Window> {
+        windows.sort_by_key(|it| it.from);
+        windows.dedup_by(|next, joined| {
+            let overlaps = next.from <= joined.to;
+            joined.to = if overlaps { joined.to.max(next.to) } else { joined.to };
+            overlaps
+        });
+        windows
+    }
+}
+
+impl Entry {
+    pub(crate) fn link(&self) -> Option<Link> {
+        self.summary.as_ref()?.link
+    }
+}
+
+impl<O: Objects> Repository<O> {
+    /// Lists the segments, ascending.
+    pub async fn segments(&self) -> Result<Vec<Segment>> {
+        let mut segments: Vec<_> =
+            self.objects.list("changes").await?.keys().filter_map(|it| Segment::parse(it)).collect();
+        segments.sort_unstable();
+        Ok(segments)
+    }
+
+    /// Writes a segment. `changes` come from [`put_change`].
+    async fn put_segment(
+        &self,
+        segment: Segment,
+        Origin { cluster_id, keyspaces, .. }: Origin,
+        changes: &[u8],
+    ) -> Result<()> {
+        let name = segment.name();
+        let header = serde_json::to_vec(&Header { name: name.clone(), cluster_id, keyspaces })
+            .expect("all keys of maps are strings");
+        let len = u32::try_from(header.len()).expect("keyspaces are few").to_be_bytes();
+        self.objects.put(&name, self.seal(&name, &[&len[..], &header, changes].concat())).await
+    }
+
+    pub(crate) async fn segment(&self, segment: Segment) -> Result<Content> {
+        let name = segment.name();
+        let mut rest = self.get_part(&name, SEGMENT_BYTES_MAX).await?;
+        let mut decode = || {
+            let len = rest.try_get_u32().ok()? as usize;
+            let (header, mut changes) =
+                (serde_json::from_slice::<Header>(rest.get(..len)?).ok()?, Vec::new());
+            rest.advance(len);
+            while !rest.is_empty() {
+                changes.push(Change::take(Timestamp(rest.try_get_u64().ok()?), &mut rest)?);
+            }
+            (header.name == name).then_some(Content { header, changes })
+        };
+        decode().ok_or_else(|| Error::damaged(&name, "is malformed, or was renamed"))
+    }
+}
+
+fn put_change(change: &Change, bytes: &mut Vec<u8>) {
+    bytes.put_u64(change.ts.0);
+    change.put(bytes);
+}
