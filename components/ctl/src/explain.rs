@@ -28,6 +28,11 @@ const ENTRIES: &[Entry] = &[
         remedy: "Check the storage, then: sheaf backup repair REPOSITORY. Prune the backups that stay corrupt. The next backup clears the finding.",
     },
     Entry {
+        word: "backup-lag",
+        meaning: "`sheaf backup follow` has saved no recent changes, or still lacks the backup that they follow. A disaster would lose the writes since. It may have stopped, or wait for a lock or a region.",
+        remedy: "Read its log: journalctl -u sheaf-backup-follow. If you have stopped it permanently: sheaf feed drop backup",
+    },
+    Entry {
         word: "backup-overdue",
         meaning: "The last backup is older than the setting backup_max_age, or there is none. A disaster would lose all writes since it.",
         remedy: "Read the log of the timer: journalctl -u sheaf-backup. To make one by hand: sheaf backup create REPOSITORY",

@@ -38,6 +38,8 @@ pub enum Code {
     Attention,
     /// The answers of the cluster are wrong.
     Violation,
+    /// Changes after the cursor of a watch are gone.
+    FellBehind,
     /// Ctrl-C ended the command.
     Interrupted,
 }
@@ -121,6 +123,7 @@ impl Code {
             Code::Unavailable => 10,
             Code::Attention => 11,
             Code::Violation => 13,
+            Code::FellBehind => 14,
             Code::Interrupted => 130,
         }
     }

@@ -27,6 +27,7 @@ mod escape;
 mod events;
 mod explain;
 mod failure;
+mod feed;
 mod generate;
 mod history;
 mod identity;
@@ -55,6 +56,7 @@ mod store;
 mod table;
 mod top;
 mod units;
+mod until;
 mod upgrade;
 mod verdict;
 mod wait;
@@ -107,7 +109,10 @@ pub enum Verb {
     /// Show and change the settings of the cluster.
     #[command(subcommand)]
     Setting(setting::Verb),
-    /// Read, write, count, export and import keys.
+    /// Create, list and drop feeds: the key ranges whose changes can be watched.
+    #[command(subcommand)]
+    Feed(feed::Verb),
+    /// Read, write, count, export, import and watch keys.
     #[command(subcommand)]
     Key(key::Verb),
     /// Create and list keyspaces, which keep applications apart.
@@ -158,6 +163,7 @@ impl Verb {
                 Verb::Setting(verb) => setting::run(verb).await,
                 Verb::Key(verb) => key::run(verb).await,
                 Verb::Keyspace(verb) => keyspace::run(verb).await,
+                Verb::Feed(verb) => Box::pin(feed::run(verb)).await,
                 Verb::Lock(verb) => lock::run(verb).await,
                 Verb::SafePoint(verb) => safe_point::run(verb).await,
                 Verb::Backup(verb) => backup::run(verb).await,

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use client::{Cause, Error, core::RegionError, limits::REQUEST_TIMEOUT};
+use client::{Cause, Error, WatchError, core::RegionError, limits::REQUEST_TIMEOUT};
 use tokio::time::{Instant, sleep};
 
 use crate::{Code, Failure, Result};
@@ -29,6 +29,20 @@ pub(crate) async fn patiently<T>(
             return Err(failure(action, &error));
         }
         sleep(PATIENCE_PAUSE).await;
+    }
+}
+
+impl From<WatchError> for Failure {
+    fn from(error: WatchError) -> Failure {
+        match error {
+            WatchError::FellBehind(text) => Failure::new(Code::FellBehind, text)
+                .hint("discard the cursor and your copy of the keys, and watch again with --scan"),
+            WatchError::NoFeed(text) => Failure::new(Code::NotFound, text),
+            WatchError::Refused(text) => Failure::new(Code::Refused, text),
+            WatchError::Unavailable(text) => {
+                Failure::new(Code::Unavailable, text).hint("look at `sheaf status`")
+            }
+        }
     }
 }
 

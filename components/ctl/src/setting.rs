@@ -92,6 +92,8 @@ pub enum Name {
     /// The interval at which the scrub compares the replicas of each region, from 10s to 365d, or `never`. It needs cluster
     /// version 2.
     ScrubEvery,
+    /// The time for which the changes of feeds are kept for watches and continuous backups, from 5s to 30d. It needs cluster version 4.
+    ChangeLife,
 }
 
 /// A setting, as answers show it.
@@ -157,11 +159,14 @@ async fn change(changing: &Changing, name: Name, value: &str, expected: Option<S
     let (mut request, context) = (parse(value)?, changing.endpoints.context()?);
     let (settings, status) = context.settings().await?;
     let old = name.line(&settings).value;
-    // A store of version 1 would ignore the field, and report success.
-    if name.feature().is_some_and(|feature| !ClusterVersion::of_field(settings.cluster_version).has(feature))
+    // An older store would ignore the field, and report success.
+    if let Some(feature) =
+        name.feature().filter(|it| !ClusterVersion::of_field(settings.cluster_version).has(*it))
     {
-        let failure =
-            Failure::new(Code::Refused, format!("nothing was done: {} needs cluster version 2", name.text()));
+        let failure = Failure::new(
+            Code::Refused,
+            format!("nothing was done: {} needs cluster version {}", name.text(), feature.since()),
+        );
         return Err(failure.hint("run `sheaf upgrade finalize`"));
     }
     if let Some(expected) = expected {
@@ -188,7 +193,7 @@ async fn change(changing: &Changing, name: Name, value: &str, expected: Option<S
 }
 
 impl Name {
-    const ALL: [Name; 10] = [
+    const ALL: [Name; 11] = [
         Name::Balancing,
         Name::ReplaceAfter,
         Name::SessionLife,
@@ -199,6 +204,7 @@ impl Name {
         Name::Copies,
         Name::BalanceBy,
         Name::ScrubEvery,
+        Name::ChangeLife,
     ];
 
     fn feature(self) -> Option<Feature> {
@@ -212,6 +218,7 @@ impl Name {
             Name::VersionLife => Some(Feature::Transactions),
             Name::Copies | Name::BalanceBy => Some(Feature::Balancing),
             Name::ScrubEvery => Some(Feature::Scrub),
+            Name::ChangeLife => Some(Feature::Feeds),
         }
     }
 
@@ -232,6 +239,7 @@ impl Name {
             Name::Copies => "replicas",
             Name::BalanceBy => "balance_by",
             Name::ScrubEvery => "scrub_every",
+            Name::ChangeLife => "change_life",
         }
     }
 
@@ -241,7 +249,7 @@ impl Name {
             Name::ReplaceAfter => "30min",
             Name::SessionLife => "10min",
             Name::LeaderZones => "any",
-            Name::MergeAfter => "1h",
+            Name::MergeAfter | Name::ChangeLife => "1h",
             Name::BackupMaxAge => "never",
             Name::VersionLife => "1d",
             Name::Copies => "3",
@@ -263,6 +271,8 @@ impl Name {
             Name::SessionLife => units::exactly(Duration::from_millis(row.session_life_millis)),
             Name::VersionLife if row.version_life_millis == 0 => self.default().to_owned(),
             Name::VersionLife => units::exactly(Duration::from_millis(row.version_life_millis)),
+            Name::ChangeLife if row.change_life_millis == 0 => self.default().to_owned(),
+            Name::ChangeLife => units::exactly(Duration::from_millis(row.change_life_millis)),
             Name::Copies => row.voter_count.to_string(),
             Name::BalanceBy => kinds_of(row),
             Name::ScrubEvery => {
@@ -299,6 +309,7 @@ impl Name {
             (Name::ReplaceAfter, _) => request.replace_after_millis = Some(millis(value)?),
             (Name::SessionLife, _) => request.session_life_millis = Some(millis(value)?),
             (Name::VersionLife, _) => request.version_life_millis = Some(millis(value)?),
+            (Name::ChangeLife, _) => request.change_life_millis = Some(millis(value)?),
             (Name::Copies, count) => {
                 request.voter_count = Some(count.parse().or(Err("a region has 1, 3, 5 or 7 replicas"))?)
             }

@@ -179,7 +179,7 @@ fn warn(error: Error, hint: &str) {
     print_error(&Failure::from(error).hint(hint).to_string());
 }
 
-fn origin(cluster: &Cluster) -> Origin {
+pub(super) fn origin(cluster: &Cluster) -> Origin {
     let row = cluster.status.settings.clone().unwrap_or_default();
     Origin {
         cluster_id: row.cluster_id.to_string(),
@@ -195,7 +195,7 @@ fn origin(cluster: &Cluster) -> Origin {
     }
 }
 
-fn summary(Created { manifest, is_resumed, uploaded_bytes }: &Created) -> String {
+pub(super) fn summary(Created { manifest, is_resumed, uploaded_bytes }: &Created) -> String {
     let totals = manifest.totals(&KeyRange::ALL);
     let waited = match manifest.guarantee {
         Guarantee::OneInstant => format!(" Writes waited at most {} ms.", manifest.held_millis),
@@ -242,7 +242,7 @@ async fn record(cluster: &Cluster, Created { manifest, .. }: &Created, corrupt_c
     )
 }
 
-fn parse_rate(text: &str) -> std::result::Result<u64, String> {
+pub(super) fn parse_rate(text: &str) -> std::result::Result<u64, String> {
     let rate = input::size(text.trim().trim_end_matches("/s"))?;
     if (1..RATE_MIN).contains(&rate) {
         Err("it is below 64KiB: write a unit, as in 32MiB".to_owned())

@@ -6,6 +6,7 @@ use types::{KeyMode, RegionId, StoreId};
 use super::{
     KEY_FILE_VARIABLE,
     records::{key_text, restore_text},
+    time::window_lines,
 };
 use crate::{Code, Failure, print_error, units};
 
@@ -44,6 +45,10 @@ pub(super) fn of(error: Error, key_mode: KeyMode) -> Failure {
             "leave out --key-file and {KEY_FILE_VARIABLE}. To encrypt, begin a new repository"
         )),
         Error::NoBackup(_) => hinted(Code::NotFound, "look at `sheaf backup list`"),
+        Error::NotCovered(windows) if windows.is_empty() => {
+            hinted(Code::NotFound, "only `sheaf backup follow` saves changes. Without --at, a backup itself is restored")
+        }
+        Error::NotCovered(windows) => hinted(Code::NotFound, &Vec::from_iter(window_lines(&windows)).join("\n")),
         Error::NoSoundBackup => Failure::new(
             Code::Failed,
             "nothing was removed: every backup is corrupt, disputed or unchecked",

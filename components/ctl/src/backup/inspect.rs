@@ -1,6 +1,6 @@
 //! `sheaf backup list`, `show` and `verify`. They need no cluster.
 
-use backup::{BackupId, Damage, Entry, Guarantee, Progress, State, Totals, Verified};
+use backup::{BackupId, CheckedChanges, Damage, Entry, Guarantee, Progress, State, Totals, Verified, Window};
 use client::KeyRange;
 use serde::Serialize;
 use serde_json::json;
@@ -8,6 +8,7 @@ use serde_json::json;
 use super::{
     moments,
     storage::{IfMissing, Place},
+    time::{exact, spans_json, window_lines},
     watch,
 };
 use crate::{
@@ -63,9 +64,13 @@ pub(super) async fn list(ListArgs { place, output }: ListArgs) -> Result<Code> {
             Some(format!("A restore of {} into cluster {} has not ended.", entry.id, entry.restored_into?))
         });
         let head = units::counted(lines.len() as u64, "backup");
-        let answer = Answer::new("sheaf.backup.list/v1", json!({ "backups": lines }), head);
+        let windows = Window::joined(Window::all(&entries, &repository.segments().await?));
+        let restorable = spans_json(windows.iter().map(|it| (it.from, it.to)));
+        let answer =
+            Answer::new("sheaf.backup.list/v1", json!({ "backups": lines, "restorable": restorable }), head);
         Ok(answer
             .table("backups", table(&lines))
+            .foot(window_lines(&windows))
             .foot(restores)
             .foot([format!("To check their objects: {}", place.command("verify"))]))
     };
@@ -120,10 +125,16 @@ pub(super) async fn verify(Args { place, id, output }: Args) -> Result<Code> {
                     .to_string(),
             );
         }
-        let entries = repository.catalog(id).await?;
+        let mut entries = repository.catalog(id).await?;
+        let is_corrupt = |entry: &&mut Entry| verified.damage.iter().any(|it| it.backups.contains(&entry.id));
+        entries.iter_mut().filter(is_corrupt).for_each(|entry| entry.state = State::Damaged);
+        // One backup is restored without changes.
+        let changes =
+            watch(&progress, repository.verify_changes(if id.is_none() { &entries } else { &[] }, &progress))
+                .await??;
         let disputed: Vec<_> =
             entries.iter().filter(|it| it.state == State::Disputed).map(|it| it.id).collect();
-        Ok(verdict(&place, &ids, &unfinished, &disputed, &verified))
+        Ok(verdict(&place, &ids, &unfinished, &disputed, &verified, &changes))
     };
     output.show(answer).await
 }
@@ -134,13 +145,19 @@ fn verdict(
     unfinished: &[BackupId],
     disputed: &[BackupId],
     verified: &Verified,
+    changes: &CheckedChanges,
 ) -> Answer {
     let Verified { chunk_count, stored_bytes, damage, .. } = verified;
+    let damage = Vec::from_iter(damage.iter().chain(&changes.damage));
     let sound: Vec<_> = ids.iter().filter(|id| damage.iter().all(|it| !it.backups.contains(id))).collect();
     let (backups, chunks) =
         (units::counted(ids.len() as u64, "backup"), units::counted(*chunk_count, "chunk"));
     let head = match damage.len() {
         0 => format!("Intact: {backups} with {chunks}, {}.", units::size(*stored_bytes)),
+        count if verified.damage.is_empty() => format!(
+            "CORRUPT: {} of changes. The backups themselves are intact.",
+            units::counted(count as u64, "segment")
+        ),
         count => format!(
             "CORRUPT: {}. {} of {backups} cannot be fully restored.",
             units::counted(count as u64, "object"),
@@ -151,11 +168,20 @@ fn verdict(
         let backups: Vec<_> = damage.backups.iter().map(BackupId::to_string).collect();
         [damage.object.clone().into(), backups.join(",").into(), damage.cause.clone().into()]
     };
-    let data = json!({ "sound": sound, "unfinished": unfinished, "disputed": disputed, "chunks": chunk_count, "stored_bytes": stored_bytes, "damage": damage });
+    let restorable = spans_json(changes.windows.iter().map(|it| (it.from, it.to)));
+    let of_changes = json!({ "segments": changes.segment_count, "restorable": restorable, "gaps": spans_json(changes.gaps.iter().copied()) });
+    let gaps = changes.gaps.iter().map(|(from, to)| {
+        format!("The times between {} and {} CANNOT be restored.", exact(*from), exact(*to))
+    });
+    let data = json!({ "sound": sound, "unfinished": unfinished, "disputed": disputed, "chunks": chunk_count, "stored_bytes": stored_bytes, "damage": damage, "changes": of_changes });
     let remark =
         |id| format!("Backup {id} has no manifest: it is running, was interrupted, or has lost that object.");
     Answer::new("sheaf.backup.verify/v1", data, head)
-        .table("damage", Table::new([Left("OBJECT"), Left("BACKUPS"), Left("CAUSE")], damage.iter().map(row)))
+        .table(
+            "damage",
+            Table::new([Left("OBJECT"), Left("BACKUPS"), Left("CAUSE")], damage.iter().copied().map(row)),
+        )
+        .foot(window_lines(&changes.windows).chain(gaps))
         .foot(unfinished.iter().map(remark))
         .foot(
             disputed.iter().map(|id| format!("Backup {id} may have wrong values: it has a disputed region.")),
@@ -165,8 +191,13 @@ fn verdict(
                 format!("To make a backup that needs none of them: {} --full", place.command("create"))
             }),
         )
-        .foot(damage.first().map(|_| format!("To repair the others from it: {}", place.command("repair"))))
-        .code_if(!unfinished.is_empty() || !disputed.is_empty(), Code::Attention)
+        .foot(
+            verified
+                .damage
+                .first()
+                .map(|_| format!("To repair the others from it: {}", place.command("repair"))),
+        )
+        .code_if(!unfinished.is_empty() || !disputed.is_empty() || !changes.gaps.is_empty(), Code::Attention)
         .code_if(!damage.is_empty(), Code::Failed)
 }
 

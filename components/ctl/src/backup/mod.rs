@@ -2,6 +2,8 @@
 
 mod create;
 pub(crate) mod failure;
+pub(crate) mod feeds;
+mod follow;
 mod inspect;
 mod keyspaces;
 mod prune;
@@ -10,6 +12,7 @@ mod repair;
 mod restore;
 mod storage;
 pub(crate) mod stores;
+mod time;
 
 use std::{pin::pin, time::Duration};
 
@@ -34,7 +37,10 @@ pub enum Verb {
     /// Back up all keys at one point in time, while clients keep working. Run it again to resume after an interruption.
     #[command(after_help = "Example: sheaf backup create backups")]
     Create(create::Args),
-    /// List the backups of a repository.
+    /// Save every change continuously, so that `backup restore --at` can restore any time. It takes a backup if it needs one.
+    #[command(after_help = "Example: sheaf backup follow vault --exit-after 3s")]
+    Follow(follow::Args),
+    /// List the backups of a repository, and the times that can be restored.
     #[command(after_help = "Example: sheaf backup list backups")]
     List(inspect::ListArgs),
     /// Show one backup, by default the newest, with the settings and roles of its cluster.
@@ -64,6 +70,7 @@ pub enum Verb {
 pub(crate) async fn run(verb: Verb) -> Result<Code> {
     match verb {
         Verb::Create(args) => Box::pin(create::run(args)).await,
+        Verb::Follow(args) => Box::pin(follow::run(args)).await,
         Verb::List(args) => inspect::list(args).await,
         Verb::Show(args) => inspect::show(args).await,
         Verb::Verify(args) => inspect::verify(args).await,

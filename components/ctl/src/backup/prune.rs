@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
-use backup::{BackupId, Disposition, Entry, Progress, Pruned, Pruning, Retention, State};
+use backup::{BackupId, Disposition, Entry, Progress, Pruned, Pruning, Retention, State, Window};
 
 use super::{
     prompt,
     storage::{IfMissing, Place},
+    time::exact,
     watch,
 };
 use crate::{Code, Result, ask_consent, print_dry_run, print_line, units};
@@ -50,7 +51,17 @@ pub(super) async fn run(args: Args) -> Result<Code> {
         forgets_restores: args.forget_restores,
     };
     let pruning = watch(&progress, repository.plan_pruning(retention, &progress)).await??;
-    let (consequences, has_agreed) = (consequences(&pruning), args.yes);
+    let (mut consequences, has_agreed) = (consequences(&pruning), args.yes);
+    let entries = Vec::from_iter(pruning.backups.iter().map(|(entry, _)| entry.clone()));
+    let windows = Window::all(&entries, &repository.segments().await?);
+    if let Some(first) = windows.first().filter(|it| pruning.removed.contains(&it.id)) {
+        let end = windows
+            .iter()
+            .find(|it| pruning.kept.contains(&it.id))
+            .map_or_else(|| "now".to_owned(), |it| exact(it.from));
+        consequences +=
+            &format!("\nThe times from {} to {end} can then no longer be restored", exact(first.from));
+    }
     if args.dry_run {
         print_dry_run(&consequences);
         return Ok(Code::Done);
@@ -88,7 +99,7 @@ fn consequences(pruning: &Pruning) -> String {
     };
     let removed_count = pruning.with_disposition(Disposition::Removed).count();
     format!(
-        "This keeps {} and removes {}, and the chunks that no kept backup needs{}",
+        "This keeps {} and removes {}, and the chunks and changes that no kept backup needs{}",
         pruning.backups.len() - removed_count,
         units::counted(removed_count as u64, "backup"),
         pruning.backups.iter().map(line).collect::<String>(),
@@ -96,7 +107,7 @@ fn consequences(pruning: &Pruning) -> String {
 }
 
 fn report(place: &Place, pruning: &Pruning, pruned: Pruned) -> Code {
-    let Pruned { spared, chunk_count, freed_bytes, waits_for, unreadable } = pruned;
+    let Pruned { spared, chunk_count, freed_bytes, segment_count, waits_for, unreadable } = pruned;
     let removed = units::counted(
         (pruning.with_disposition(Disposition::Removed).count() - spared.len()) as u64,
         "backup",
@@ -106,6 +117,12 @@ fn report(place: &Place, pruning: &Pruning, pruned: Pruned) -> Code {
         units::counted(chunk_count, "chunk"),
         units::size(freed_bytes)
     ));
+    if segment_count > 0 {
+        print_line(&format!(
+            "Removed {} of changes from before the oldest backup.",
+            units::counted(segment_count, "segment")
+        ));
+    }
     spared
         .iter()
         .for_each(|id| print_line(&format!("Backup {id} stays, because a restore of it has begun.")));

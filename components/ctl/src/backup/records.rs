@@ -40,6 +40,16 @@ impl Records {
         self.0.is_backup_overdue(WallTime(Moment::now().0)).then_some((text, since))
     }
 
+    /// Returns the problem and its beginning, if a continuous backup is further behind than `lag_max`.
+    pub(crate) fn lagging(&self, lag_max: std::time::Duration) -> Option<(String, Moment)> {
+        let (feed, lag) =
+            self.0.feeds.backup_lag(WallTime(Moment::now().0)).filter(|(_, lag)| *lag > lag_max)?;
+        Some((
+            format!("the continuous backup is {} behind", units::about(lag)),
+            Moment(feed.saved_ts.time().0),
+        ))
+    }
+
     /// Returns the problem, if the last backup has found corrupt ones beside it.
     pub(crate) fn corrupt(&self) -> Option<String> {
         let last = self.0.last_backup.as_ref().filter(|last| last.corrupt_count > 0)?;
@@ -76,7 +86,7 @@ pub(super) fn restore_text(open: &OpenRestore, key_mode: KeyMode) -> String {
     )
 }
 
-pub(super) fn keys_text(range: &KeyRange, key_mode: KeyMode) -> String {
+pub(crate) fn keys_text(range: &KeyRange, key_mode: KeyMode) -> String {
     let [from, to] = [&range.start_key, &range.end_key].map(|key| key_text(key, key_mode));
     match (from.is_empty(), to.is_empty()) {
         (true, true) => "the keys of the whole cluster".to_owned(),

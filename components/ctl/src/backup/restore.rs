@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use backup::{
-    BackupId, Error, Facts, Manifest, Progress, Repository, RestoreOptions, Restored, Stores, Tally,
+    BackupId, Error, Facts, Manifest, Progress, Repository, RestoreOptions, Restored, Stores, Tally, Window,
 };
 use tokio::time::timeout;
-use types::{Feature, KeyMode, KeyRange, Keyspace, memcomparable};
+use types::{Feature, KeyMode, KeyRange, Keyspace, WallTime, memcomparable, txn::Timestamp};
 
 use super::{
     failure::warn_of_disputes,
@@ -14,6 +14,7 @@ use super::{
     records::{keys_text, restore_text},
     storage::{IfMissing, Place, Storage},
     stores::Cluster,
+    time::{self, At},
     watch,
 };
 use crate::{
@@ -38,6 +39,10 @@ pub struct Args {
     /// The backup, as `backup list` names it. Default: that of the open restore, or else the newest.
     #[arg(long)]
     id: Option<BackupId>,
+    /// Restore the keys as they were at this time, such as "2026-12-31 14:05:09 UTC", "10m ago" or latest. Without a zone the
+    /// time is local. It needs the changes that `backup follow` saves.
+    #[arg(long, value_name = "TIME", value_parser = time::parse, allow_hyphen_values = true)]
+    at: Option<At>,
     #[command(flatten)]
     range: RangeArgs,
     #[command(flatten)]
@@ -61,23 +66,26 @@ pub(super) async fn run(args: Args) -> Result<Code> {
     let mut range = args.range.filled(args.key_format)?;
     let repository = args.place.open(IfMissing::Fail).await?;
     let cluster = Cluster::connect(&args.changing.endpoints).await?;
-    let mut form = Ok(());
+    let (at, mut form) = (Box::pin(time_of(&args, &repository, &cluster)).await?, Ok(()));
     if args.keyspace.is_named() {
         // The range depends on the backup's names, and an open restore determines the backup.
         let open = cluster.restores().await?.open.map(|open| open.range);
-        let whole = Box::pin(prepare(&args, &repository, &cluster, open.unwrap_or_default())).await?;
+        let whole = Box::pin(prepare(&args, &repository, &cluster, open.unwrap_or_default(), at)).await?;
         range = Box::pin(keyspaces::stored_range(&args.keyspace, &range, &cluster, &whole)).await?;
     } else if cluster.settings.key_mode != KeyMode::Raw {
         form = check_full_form(&cluster.settings, &range);
         memcomparable::encode_range(&mut range);
     }
-    let restore = Box::pin(prepare(&args, &repository, &cluster, range.clone())).await?;
+    let mut restore = Box::pin(prepare(&args, &repository, &cluster, range.clone(), at)).await?;
     // The backup may have a keyspace that the cluster does not know.
     if form.is_err() && !restore.is_resumed() && !restore.has_keys(&range).await? {
         form?;
     }
+    if args.id.is_none() && !matches!(args.at, Some(At::Time(_))) {
+        warn_of_later_changes(&repository, &restore).await?;
+    }
     let code = warn_of_disputes("the backup", &restore.manifest.disputed_regions(&range));
-    let done = Box::pin(carry_out(&args, &cluster, &restore)).await;
+    let done = Box::pin(carry_out(&args, &cluster, &mut restore)).await;
     if done.is_err() && args.changing.can_be_agreed() {
         drop(timeout(WITHDRAW_TIMEOUT, restore.withdraw()).await);
     }
@@ -103,12 +111,59 @@ pub(super) async fn abandon(changing: Changing) -> Result<Code> {
     Ok(Code::Done)
 }
 
+async fn time_of(
+    args: &Args,
+    repository: &Repository<Storage>,
+    cluster: &Cluster,
+) -> Result<Option<Timestamp>> {
+    match args.at {
+        None => Ok(None),
+        Some(At::Time(at)) => Ok(Some(at)),
+        // A repeated command keeps its time, although newer changes may have come.
+        Some(At::Latest)
+            if args.id.is_none()
+                && cluster.restores().await?.open.is_some_and(|it| it.backup_id.contains('@')) =>
+        {
+            Ok(None)
+        }
+        Some(At::Latest) => {
+            let entries = repository.catalog(args.id).await?;
+            let latest = Window::all(&entries, &repository.segments().await?).iter().map(|it| it.to).max();
+            let latest = latest.ok_or(Error::NotCovered(Vec::new()))?;
+            let newer = entries
+                .iter()
+                .rfind(|it| it.summary.as_ref().is_some_and(|it| it.taken_at_millis > latest.0));
+            let Some(newer) = newer else { return Ok(Some(Timestamp::at(latest))) };
+            let text = format!(
+                "backup {} is newer than the last saved change, of {}",
+                newer.id,
+                time::exact(latest)
+            );
+            refused(&text, "leave out --at to restore that backup, or name the time")
+        }
+    }
+}
+
+/// Warns an operator who wants the newest state, and has left out `--at` or has changes behind a gap.
+async fn warn_of_later_changes(repository: &Repository<Storage>, restore: &Restore<'_>) -> Result<()> {
+    let reached = restore.options.at.map_or(WallTime(restore.manifest.taken_at_millis), Timestamp::time);
+    let saved = repository.segments().await?.pop().map(|last| last.to.resolved_ts().time());
+    if let Some(saved) = saved.filter(|saved| *saved > reached) {
+        print_error(&format!(
+            "WARNING: the repository has later changes, up to {}. `sheaf backup list` shows the times that --at can restore.",
+            time::exact(saved)
+        ));
+    }
+    Ok(())
+}
+
 /// Chooses the backup for a range of stored keys, and checks that the cluster can take it. It changes nothing.
 async fn prepare<'a>(
     args: &Args,
     repository: &'a Repository<Storage>,
     cluster: &'a Cluster,
     range: KeyRange,
+    at: Option<Timestamp>,
 ) -> Result<Restore<'a>> {
     let (cluster_id, key_mode) = (cluster.settings.cluster_id.0, cluster.settings.key_mode);
     // Half of the size at which a store splits leaves room to grow.
@@ -117,6 +172,8 @@ async fn prepare<'a>(
     let region_bytes = split_bytes.filter(|bytes| *bytes > 0).min().unwrap_or(REGION_BYTES_DEFAULT) / 2;
     let options = RestoreOptions {
         id: args.id,
+        at,
+        fold_bytes_max: None,
         cluster_id,
         range,
         region_bytes,
@@ -126,9 +183,15 @@ async fn prepare<'a>(
     let mut restore = match repository.restore(cluster, options).await {
         Err(Error::NoBackup(id)) => return Err(args.place.no_backup(id)),
         Err(Error::RestoreOpen(other)) => {
-            let hint = "repeat the command of that restore, or end it: sheaf backup abandon";
+            let hint = match other.backup_id.contains('@') {
+                true => {
+                    "to continue it, repeat its command without --at and --id. To end it: sheaf backup abandon"
+                }
+                false => "repeat the command of that restore, or end it: sheaf backup abandon",
+            };
             return refused(&format!("another restore is open. {}", restore_text(&other, key_mode)), hint);
         }
+        Err(damage @ Error::Damaged { .. }) if at.is_some() => return Err(not_restorable(&damage)),
         prepared => prepared?,
     };
     check_cluster(args, cluster, &restore.manifest)?;
@@ -142,15 +205,31 @@ async fn prepare<'a>(
     Ok(restore)
 }
 
-async fn carry_out(args: &Args, cluster: &Cluster, restore: &Restore<'_>) -> Result<()> {
+async fn carry_out(args: &Args, cluster: &Cluster, restore: &mut Restore<'_>) -> Result<()> {
     let (id, progress, is_dry_run) = (restore.manifest.id, Progress::default(), args.changing.dry_run);
     let missing = keyspaces::missing(&restore.manifest.origin, &restore.options.range, &cluster.settings)?;
-    if args.changing.can_be_agreed() && restore.claim().await?.is_err() {
+    if args.changing.can_be_agreed()
+        && let Err(error) = restore.claim().await?
+    {
+        if restore.options.at.is_some() {
+            return Err(Failure::from(error).hint(
+                "--at writes temporary chunks into the repository: allow that, or restore from a copy",
+            ));
+        }
         print_error(&format!(
             "WARNING: the repository is read-only, so nothing keeps `backup prune` from removing {id}. Stop its schedule."
         ));
     }
-    let facts = match watch(&progress, restore.facts(is_dry_run, &progress)).await? {
+    let work = async {
+        if args.changing.can_be_agreed() {
+            restore.roll(&progress).await?;
+        }
+        Ok((restore.count_changes(&progress).await?, restore.facts(is_dry_run, &progress).await?))
+    };
+    let (change_count, facts) = match watch(&progress, Box::pin(work)).await? {
+        Err(damage @ Error::Damaged { .. }) if restore.options.at.is_some() => {
+            return Err(not_restorable(&damage));
+        }
         Err(damage @ Error::Damaged { .. }) => {
             return Err(Failure::new(
                 Code::Failed,
@@ -163,8 +242,8 @@ async fn carry_out(args: &Args, cluster: &Cluster, restore: &Restore<'_>) -> Res
     if facts.going.key_count > 0 && !facts.has_more {
         check_room(cluster, restore, &facts)?;
     }
-    let (changing, danger) = (args.changing.clone(), danger(args, &facts));
-    let consequences = consequences(cluster, restore, &facts, &missing);
+    let (changing, danger) = (args.changing.clone(), danger(args, &facts, change_count));
+    let consequences = consequences(cluster, restore, &facts, change_count, &missing);
     if !prompt(move || changing.is_agreed_despite(&consequences, danger.as_deref())).await? {
         return Ok(());
     }
@@ -174,10 +253,15 @@ async fn carry_out(args: &Args, cluster: &Cluster, restore: &Restore<'_>) -> Res
     let written =
         restore.is_resumed().then(|| format!(" This run has written {}.", units::count(written_count)));
     print_line(&format!(
-        "Restored {}, {}. The range matches backup {id} of {}.{}\nSettings and roles are not restored. To see them: {} --id {id}",
+        "Restored {}, {}. The range matches backup {id} of {}{}.{}\nSettings and roles are not restored. To see them: {} --id {id}",
         units::counted(key_count, "key"),
         units::size(data_bytes),
         origin_text(cluster, &restore.manifest),
+        restore
+            .options
+            .at
+            .map(|at| format!(", with the changes before {}", time::exact(at.time())))
+            .unwrap_or_default(),
         written.unwrap_or_default(),
         args.place.command("show"),
     ));
@@ -238,11 +322,22 @@ fn check_room(cluster: &Cluster, restore: &Restore<'_>, facts: &Facts) -> Result
     Ok(())
 }
 
-fn consequences(cluster: &Cluster, restore: &Restore<'_>, facts: &Facts, missing: &[Keyspace]) -> String {
+/// `change_count` counts the changes that `facts` lack, because a dry run writes no chunks.
+fn consequences(
+    cluster: &Cluster,
+    restore: &Restore<'_>,
+    facts: &Facts,
+    change_count: u64,
+    missing: &[Keyspace],
+) -> String {
     let (manifest, settings) = (&restore.manifest, &cluster.settings);
     let amount = |tally: Tally| {
         format!("{} ({})", units::counted(tally.key_count, "key"), units::size(tally.data_bytes))
     };
+    let rolled = |at: WallTime| {
+        format!("It is rolled forward to {}, which is {}.", time::exact(at), crate::Moment(at.0).rfc3339())
+    };
+    let is_empty = facts.coming.key_count == 0 && change_count == 0;
     let head = format!(
         "This {} {} from backup {} of {}, into cluster {}. {}",
         if restore.is_resumed() { "resumes restoring" } else { "restores" },
@@ -250,7 +345,7 @@ fn consequences(cluster: &Cluster, restore: &Restore<'_>, facts: &Facts, missing
         manifest.id,
         origin_text(cluster, manifest),
         settings.cluster_id,
-        moments(manifest),
+        restore.options.at.map(Timestamp::time).map_or_else(|| moments(manifest), rolled),
     );
     let lines = [
         Some(head),
@@ -267,8 +362,9 @@ fn consequences(cluster: &Cluster, restore: &Restore<'_>, facts: &Facts, missing
             amount(facts.coming),
             if facts.is_verified { "" } else { ", less those that have expired" }
         )),
-        (facts.coming.key_count == 0).then(|| "The backup has NO key in this range.".to_owned()),
-        (facts.coming.key_count == 0 && settings.key_mode == KeyMode::Keyspaces)
+        (change_count > 0).then(|| format!("That is before it applies {}.", units::counted(change_count, "change"))),
+        is_empty.then(|| "The backup has NO key in this range.".to_owned()),
+        (is_empty && settings.key_mode == KeyMode::Keyspaces)
             .then(|| r"Without --keyspace, a key begins with its kind and its keyspace, as in r\x00\x00\x01user/.".to_owned()),
         keyspaces::plan(&manifest.origin, missing),
         (restore.is_resumed() && !settings.cluster_version.has(Feature::RestoreOwners)).then(|| {
@@ -281,9 +377,9 @@ fn consequences(cluster: &Cluster, restore: &Restore<'_>, facts: &Facts, missing
 }
 
 /// Returns the loss that an operator has hardly meant.
-fn danger(args: &Args, facts: &Facts) -> Option<String> {
+fn danger(args: &Args, facts: &Facts, change_count: u64) -> Option<String> {
     let going = (facts.going.key_count > 0).then(|| units::counted(facts.going.key_count, "key"))?;
-    if facts.coming.key_count == 0 {
+    if facts.coming.key_count == 0 && change_count == 0 {
         return Some(format!("this replaces {going} with nothing"));
     }
     args.range
@@ -298,6 +394,11 @@ fn origin_text(cluster: &Cluster, manifest: &Manifest) -> String {
     } else {
         format!("ANOTHER cluster, {origin}")
     }
+}
+
+fn not_restorable(damage: &Error) -> Failure {
+    Failure::new(Code::Failed, format!("nothing was done: this time needs a corrupt object: {damage}"))
+        .hint("`sheaf backup verify` shows the times that can be restored; name one with --at")
 }
 
 fn refused<T>(text: &str, hint: &str) -> Result<T> {

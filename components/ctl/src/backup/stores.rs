@@ -128,7 +128,7 @@ impl Cluster {
     }
 
     /// Returns the way to any store, for the given ones may die during a long command.
-    fn any(&self) -> Context {
+    pub(super) fn any(&self) -> Context {
         self.stores.borrow().values().fold(self.given.clone(), Context::or)
     }
 
@@ -286,6 +286,11 @@ impl Stores for Cluster {
         Ok(Some((part, ts)))
     }
 
+    async fn timestamp(&self) -> backup::Result<Timestamp> {
+        let loader = self.loader().await?;
+        Box::pin(patiently("get a timestamp", async || loader.timestamp().await)).await.map_err(Error::port)
+    }
+
     async fn step(&self, store_id: StoreId, step: CutStep, pin_id: u64) -> backup::Result<CutReport> {
         let request = CutRequest {
             cluster_id: self.settings.cluster_id.0,
@@ -358,11 +363,7 @@ impl Target for Cluster {
         if !self.version.get().has(Feature::RestoreOwners) {
             return Ok(0);
         }
-        let loader = self.loader().await?;
-        Ok(Box::pin(patiently("get a timestamp", async || loader.timestamp().await))
-            .await
-            .map_err(Error::port)?
-            .0)
+        Ok(self.timestamp().await?.0)
     }
 
     async fn record(&self, seen: &Restores, open: Option<OpenRestore>) -> backup::Result<Restores> {

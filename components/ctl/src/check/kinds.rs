@@ -37,6 +37,7 @@ pub(super) const CONFIG: Kind = ("config", Topic::Config, Wrong);
 pub(super) const INSECURE: Kind = ("insecure", Topic::Security, Wrong);
 pub(super) const EXPIRES: Kind = ("expires", Topic::Security, Soon);
 pub(super) const BACKUP_OVERDUE: Kind = ("backup-overdue", Topic::Backup, Wrong);
+pub(super) const BACKUP_LAG: Kind = ("backup-lag", Topic::Backup, Wrong);
 pub(super) const BACKUP_CORRUPT: Kind = ("backup-corrupt", Topic::Backup, Wrong);
 pub(super) const RESTORE_OPEN: Kind = ("restore-open", Topic::Backup, Wrong);
 pub(super) const SAFE_POINT: Kind = ("safe-point", Topic::Transactions, Soon);
@@ -46,6 +47,8 @@ pub(super) const SLOW_DISK: Kind = ("slow-disk", Topic::Speed, Slow);
 pub(super) const SLOW_LINK: Kind = ("slow-link", Topic::Speed, Slow);
 pub(super) const PROCESSOR: Kind = ("processor", Topic::Speed, Slow);
 
+/// The lag of a continuous backup that has missed three of its reports.
+pub(super) const BACKUP_LAG_MAX: Duration = Duration::from_secs(120);
 /// The mean fsync of a slow disk. An SSD takes a tenth of it.
 pub(super) const FSYNC_SLOW_SECONDS: f64 = 0.010;
 /// The share of the time that a store spends in fsync if the disk limits it.
@@ -210,6 +213,7 @@ fn of_data() -> Vec<Alert> {
     .map(any);
     let damaged = r#"max without (reason) (sheaf_store_unfit{reason="damaged"}) > 0 or increase(sheaf_peers_quarantined_total[1h]) > 0"#;
     let (few, diverged) = ("sheaf_store_regions_with_few_copies > 0", "sheaf_raft_logs_diverged_total > 0");
+    let lagging = in_cluster("sheaf_backup_lag_seconds", &format!("> {}", BACKUP_LAG_MAX.as_secs()));
     let stuck = in_cluster("sheaf_txn_safe_point_lag_seconds", &format!("> {}", LAG_MAX.as_secs()));
     vec![
         Alert::of(FEW_COPIES, "SheafFewCopies", 10, "STORE has regions with too few replicas", few),
@@ -236,6 +240,7 @@ fn of_data() -> Vec<Alert> {
             "The last backup is older than backup_max_age",
             &overdue,
         ),
+        Alert::of(BACKUP_LAG, "SheafBackupLag", 1, "The continuous backup is behind", &lagging),
         Alert::of(
             RESTORE_OPEN,
             "SheafRestoreOpen",

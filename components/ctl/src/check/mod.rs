@@ -240,7 +240,10 @@ fn of_backups(records: &Records) -> impl Iterator<Item = Finding> {
         finding.next.push("sheaf backup create REPOSITORY".to_owned());
         finding
     });
-    overdue.into_iter().chain(open).chain(corrupt)
+    let lagging = records.lagging(kinds::BACKUP_LAG_MAX).map(|(what, since)| {
+        Finding::new(kinds::BACKUP_LAG, what, "sheaf backup follow REPOSITORY").since(Some(since))
+    });
+    overdue.into_iter().chain(lagging).chain(open).chain(corrupt)
 }
 
 fn of_store(status: &ClusterStatusResponse, store: &StoreLine) -> Vec<Finding> {

@@ -38,17 +38,27 @@ pub struct Kubernetes {
     /// The memory of each store, at least 512MiB.
     #[arg(long, value_name = "SIZE", default_value = "4GiB", value_parser = mebibytes::<512>)]
     memory: u64,
+    /// Add a Deployment that runs `backup follow`.
+    #[arg(long)]
+    continuous_backup: bool,
 }
 
 pub(super) fn kubernetes(flags: &Kubernetes) -> String {
-    let Kubernetes { cluster: cluster @ Cluster { name, .. }, namespace, disk, memory } = flags;
+    let Kubernetes { cluster: cluster @ Cluster { name, .. }, namespace, disk, memory, continuous_backup } =
+        flags;
     let initial_stores =
         (0..INITIAL_STORE_COUNT).map(|at| format!("{name}-{at}.{name}-stores.{namespace}.svc:{PORT}"));
     let flags = "--name <name> --namespace <namespace> --image <image> --stores <stores> --keys <keys> --disk <disk>B --memory <memory>B";
-    fill(&include_str!("kubernetes.yml").replace("<flags>", flags), cluster, initial_stores)
-        .replace("<namespace>", namespace)
-        .replace("<disk>", &format!("{disk}Mi"))
-        .replace("<memory>", &format!("{memory}Mi"))
+    let (flag, follow) =
+        if *continuous_backup { (" --continuous-backup", include_str!("follow.yml")) } else { ("", "") };
+    fill(
+        &(include_str!("kubernetes.yml").replace("<flags>", &[flags, flag].concat()) + follow),
+        cluster,
+        initial_stores,
+    )
+    .replace("<namespace>", namespace)
+    .replace("<disk>", &format!("{disk}Mi"))
+    .replace("<memory>", &format!("{memory}Mi"))
 }
 
 pub(super) fn compose(cluster: &Cluster) -> String {

@@ -76,6 +76,27 @@ Persistent=true
 WantedBy=timers.target
 ";
 
+/// A unit that saves changes, beside the daily backup. A refusal may pass too, such as that of a certificate being renewed.
+const FOLLOW_SERVICE: &str = "\
+[Unit]
+Description=Sheaf continuous backup
+Wants=network-online.target
+After=network-online.target
+StartLimitIntervalSec=0
+
+[Service]
+User=sheaf
+# The file of sheaf-backup.service, which also prunes old changes.
+EnvironmentFile=/etc/sheaf-backup.env
+ExecStart=/usr/local/bin/sheaf backup follow ${REPOSITORY}
+Restart=on-failure
+RestartSec=5
+RestartPreventExitStatus=2
+
+[Install]
+WantedBy=multi-user.target
+";
+
 /// The files that can be written.
 #[derive(clap::Subcommand)]
 pub enum Verb {
@@ -101,6 +122,9 @@ pub enum Verb {
     /// Print a systemd timer that starts it daily, for sheaf-backup.timer.
     #[command(after_help = "Example: sheaf generate backup-timer")]
     BackupTimer,
+    /// Print a systemd unit for the continuous backup, for sheaf-backup-follow.service.
+    #[command(after_help = "Example: sheaf generate backup-follow")]
+    BackupFollow,
     /// Print the manifests of a cluster on Kubernetes.
     #[command(
         after_help = "Example: sheaf generate kubernetes --image registry.example.com/sheaf:1 --stores 6",
@@ -133,6 +157,7 @@ pub fn generate(verb: &Verb, mut command: Command) -> Result<Code> {
         Verb::Systemd => file.extend_from_slice(SYSTEMD_UNIT.as_bytes()),
         Verb::BackupService => file.extend_from_slice(BACKUP_SERVICE.as_bytes()),
         Verb::BackupTimer => file.extend_from_slice(BACKUP_TIMER.as_bytes()),
+        Verb::BackupFollow => file.extend_from_slice(FOLLOW_SERVICE.as_bytes()),
         Verb::Kubernetes(flags) => file = containers::kubernetes(flags).into_bytes(),
         Verb::Compose(flags) => file = containers::compose(flags).into_bytes(),
         Verb::Rollout => file.extend_from_slice(include_bytes!("rollout.sh")),

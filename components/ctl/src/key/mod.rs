@@ -4,6 +4,7 @@ mod export;
 mod file;
 mod import;
 mod single;
+mod watch;
 
 use client::{
     Client, KeyMode, KeyRange,
@@ -78,6 +79,9 @@ pub enum Verb {
     /// Import keys from a JSON Lines or CSV file. Every line is validated before the first write.
     #[command(after_help = "Example: sheaf key import users.jsonl --yes")]
     Import(import::Args),
+    /// Print the changes of keys as JSON Lines, as they happen. The keys must lie in a feed.
+    #[command(after_help = "Example: sheaf key watch --prefix user/ --cursor users.cursor --exit-after 3s")]
+    Watch(watch::Args),
 }
 
 /// A key with its value, as answers show them.
@@ -93,6 +97,7 @@ pub(crate) async fn run(verb: Verb) -> Result<Code> {
         Verb::Put(args) => single::put(args).await,
         Verb::Delete(args) => single::delete(args).await,
         Verb::Export(args) => Box::pin(export::run(args)).await,
+        Verb::Watch(args) => Box::pin(watch::run(args)).await,
         Verb::Import(args) => import::run(args).await,
         Verb::Scan { range, keyspace, limit, key_format, reading } => {
             reading.show(async |context| scan(context, &range, &keyspace, limit, key_format).await).await

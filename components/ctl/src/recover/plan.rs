@@ -114,6 +114,7 @@ impl Plan {
         text += "Writes that only the lost stores had are gone, even if they were acknowledged.\n";
         text += "A transaction with such a write may be torn: its keys in other regions stay committed.\n";
         text += "The last changes of roles and settings may be lost too, and a revoked role may return.\n";
+        text += "If keys are affected, all feeds are dropped: create them again, and restart `sheaf backup follow`.\n";
         if !self.keys_without_copy.is_empty() {
             let ranges = units::counted(self.keys_without_copy.len() as u64, "key range");
             text += &format!(

@@ -25,12 +25,14 @@ pub(super) fn sync_deletion(file: &Path) -> io::Result<()> {
 
 /// Removes the files `NAME#1` that killed commands have left in the folders of backups. Returns their number.
 pub(super) fn remove_abandoned_uploads(repository: &Path) -> io::Result<u64> {
-    let is_backup = |name: &str| name.parse::<BackupId>().is_ok();
+    let is_number = |name: &str| name.parse::<u64>().is_ok();
+    let is_own = |name: &str| name.parse::<BackupId>().is_ok() || is_number(name);
     let is_upload =
         |name: &str| name.split_once('#').is_some_and(|(_, number)| number.parse::<u32>().is_ok());
     let mut count = 0;
-    for kind in ["backups", "chunks"] {
-        for folder in entries(&repository.join(kind), is_backup)? {
+    let feeds = entries(&repository.join("changes"), is_number)?;
+    for kind in ["backups", "chunks", "rolled"].map(|kind| repository.join(kind)).into_iter().chain(feeds) {
+        for folder in entries(&kind, is_own)? {
             for file in entries(&folder, is_upload)? {
                 let written = unless_gone(file.metadata().and_then(|metadata| metadata.modified()))?;
                 if written

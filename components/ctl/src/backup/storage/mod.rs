@@ -186,8 +186,10 @@ impl Objects for Storage {
 
     async fn delete(&self, name: &str) -> backup::Result<()> {
         self.found("delete", name, self.store.delete(&name.into()).await)?;
-        // After a power loss, a manifest must not return without its chunks. A chunk may return: the next prune removes it.
-        let Some(folder) = directory_of(&self.location).filter(|_| !name.starts_with("chunks/")) else {
+        // After a power loss, a manifest must not return without its chunks. A chunk or a segment may return: the next prune removes it.
+        let Some(folder) = directory_of(&self.location)
+            .filter(|_| !["chunks/", "changes/", "rolled/"].iter().any(|it| name.starts_with(it)))
+        else {
             return Ok(());
         };
         directory::sync_deletion(&folder.join(name)).map_err(|error| self.failure("delete", name, &error))

@@ -28,7 +28,7 @@ use crate::{
 const PREAMBLE_LINES_MAX: usize = 100;
 
 /// The last millisecond that RFC 3339 can write. A later expiry is exported as this one.
-const EXPIRY_MAX: u64 = 253_402_300_799_999;
+pub(super) const EXPIRY_MAX: u64 = 253_402_300_799_999;
 
 /// The most characters of a user's text that an error quotes.
 const QUOTED_MAX: usize = 40;

@@ -1,0 +1,36 @@
+//! The creation of a feed, for `feed create` and `backup follow`.
+
+use client::{Client, Cursor, WatchError};
+use proto::placement::ChangeSettings;
+use types::{
+    ClusterSettings, Feature, KeyMode, KeyRange, WallTime,
+    feed::{Feed, FeedsChange},
+    memcomparable::decode_range,
+};
+
+use crate::{Code, Failure, Result};
+
+/// Returns the request that creates a feed of stored keys, unless it would be refused.
+pub(crate) fn creation(settings: &ClusterSettings, name: &str, range: &KeyRange) -> Result<ChangeSettings> {
+    let refused = |reason: &str| Failure::new(Code::Refused, format!("nothing was done: {reason}"));
+    // An older store would ignore the field, and report success.
+    if !settings.cluster_version.has(Feature::Feeds) {
+        return Err(refused("a feed needs cluster version 4").hint("run `sheaf upgrade finalize`"));
+    }
+    let feed = Feed { name: name.to_owned(), range: range.clone(), ..Feed::default() };
+    let change = FeedsChange { created: Some(feed), ..FeedsChange::default() };
+    settings.feeds.changed(change.clone(), WallTime(0)).map_err(|reason| refused(&reason))?;
+    Ok(ChangeSettings { feeds: Some(change.into()), ..ChangeSettings::default() })
+}
+
+/// Waits until every region records the changes of a feed.
+pub(crate) async fn await_start(
+    client: &Client,
+    name: &str,
+    mut range: KeyRange,
+) -> std::result::Result<Cursor, WatchError> {
+    if client.key_mode() != KeyMode::Raw {
+        decode_range(&mut range);
+    }
+    Ok(client.watch(range, None).in_feed(name).next().await?.cursor)
+}

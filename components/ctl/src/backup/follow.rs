@@ -1,0 +1,245 @@
+//! `sheaf backup follow`.
+
+use std::{
+    cell::{Cell, RefCell},
+    time::Duration,
+};
+
+use backup::{CreateOptions, Error, FollowEvent, Guarantee, Origin, Progress, Source};
+use client::{Client, Cursor, Watch};
+use futures::{future::join, lock::Mutex};
+use proto::{admin::backup_client::BackupClient, vocabulary};
+use tokio::time::{Instant, sleep, timeout};
+use types::{
+    KeyMode, KeyRange, WallTime,
+    feed::{Change, Position},
+    memcomparable::encode_key,
+    txn::Timestamp,
+};
+
+use super::{
+    create::{self, parse_rate},
+    feeds::{await_start, creation},
+    keyspaces,
+    storage::{IfMissing, Place},
+    stores::Cluster,
+};
+use crate::{
+    Code, Endpoints, Failure, Moment, Result, context::ANSWER_TIMEOUT, keyspace_args::settings_of,
+    print_dry_run, print_error, print_line, until::Until,
+};
+
+const FEED: &str = "backup";
+
+/// The interval at which placement learns the lag. Each report changes the settings on every store.
+const REPORT_INTERVAL: Duration = Duration::from_secs(30);
+
+/// The interval at which the names of keyspaces are read again.
+const LOOK_INTERVAL: Duration = Duration::from_secs(2);
+
+/// The time in which a command that stops saves the last changes. It outlasts a segment, and Docker waits for 10 s.
+const STOP_TIMEOUT: Duration = Duration::from_secs(8);
+
+/// The flags of `backup follow`.
+#[derive(Debug, clap::Args)]
+pub struct Args {
+    #[command(flatten)]
+    place: Place,
+    /// Maximum bytes per second for the backup that it takes, at least 64KiB; 0 for no limit. Changes have no limit.
+    #[arg(long, value_name = "SIZE", default_value = "32MiB", value_parser = parse_rate)]
+    rate: u64,
+    #[command(flatten)]
+    until: Until,
+    /// Show what would happen, and do nothing.
+    #[arg(long)]
+    dry_run: bool,
+    #[command(flatten)]
+    endpoints: Endpoints,
+}
+
+/// The feed, as the port of the crate `backup`.
+struct Followed<'a> {
+    cluster: &'a Cluster,
+    feed_id: Cell<u64>,
+    rate: u64,
+    origin: RefCell<Origin>,
+    /// The watch, with the position that it has reached.
+    watch: Mutex<Option<(Option<Position>, Watch)>>,
+    /// The newest saved timestamp. It counts only while the changes follow a backup.
+    saved_ts: Cell<Timestamp>,
+    has_base: Cell<bool>,
+    /// The timestamp at which the command was told to stop.
+    stop_ts: Cell<Option<Timestamp>>,
+}
+
+pub(super) async fn run(args: Args) -> Result<Code> {
+    let cluster = Cluster::connect(&args.endpoints).await?;
+    let request = creation(&cluster.settings, FEED, &KeyRange::ALL)?;
+    let repository =
+        args.place.open(if args.dry_run { IfMissing::Pretend } else { IfMissing::Create }).await?;
+    let (origin, (feed_id, watch, saved_ts, has_base, stop_ts)) =
+        (RefCell::new(create::origin(&cluster)), Default::default());
+    let followed =
+        Followed { cluster: &cluster, feed_id, rate: args.rate, origin, watch, saved_ts, has_base, stop_ts };
+    repository.plan_backup(&followed.options()).await?;
+    if args.dry_run {
+        print_dry_run(&format!(
+            "This saves every change of cluster {}, through a feed named {FEED}",
+            cluster.settings.cluster_id
+        ));
+        return Ok(Code::Done);
+    }
+    let work = async {
+        let known = cluster.settings.feeds.list.iter().find(|feed| feed.name == FEED);
+        followed.feed_id.set(if let Some(feed) = known {
+            feed.id
+        } else {
+            cluster.change("create the feed", request).await?;
+            await_start(&cluster.any().client().await?, FEED, KeyRange::ALL).await?.feed_id
+        });
+        let progress = Progress::default();
+        tokio::select! {
+            Err(error) = Box::pin(repository.follow(&cluster, &followed, &progress)) => Err(cluster.failure(error)),
+            () = Box::pin(followed.report()) => Ok(()),
+        }
+    };
+    let mut work = Box::pin(work);
+    args.until.run(&mut work).await?;
+    let stop = async { followed.stop_ts.set(backup::Stores::timestamp(&cluster).await.ok()) };
+    drop(timeout(STOP_TIMEOUT, join(Box::pin(stop), work)).await);
+    if followed.stop_ts.get().is_none_or(|ts| followed.saved_ts.get() < ts) {
+        print_error(
+            "WARNING: the newest changes are not saved. `sheaf backup list` shows the times that can be restored.",
+        );
+    }
+    print_line(&format!("Stopped. The cluster keeps recording changes until: sheaf feed drop {FEED}"));
+    Ok(Code::Done)
+}
+
+impl Followed<'_> {
+    /// Tells placement how far the backup reaches, and learns new keyspaces. The alert on the lag shows if that keeps failing.
+    async fn report(&self) {
+        let (mut reported_ts, mut due) = (Timestamp::ZERO, Instant::now());
+        // The alert also has to fire if the first backup never ends.
+        let mut saved_ts = Timestamp::at(WallTime(self.feed_id.get()));
+        loop {
+            let context = self.cluster.any();
+            if self.has_base.get() {
+                saved_ts = saved_ts.max(self.saved_ts.get());
+            }
+            let report = vocabulary::Feed {
+                id: self.feed_id.get(),
+                saved_ts: saved_ts.0,
+                ..vocabulary::Feed::default()
+            };
+            let question = async |channel| BackupClient::new(channel).report_saved(report.clone()).await;
+            if saved_ts > reported_ts
+                && due <= Instant::now()
+                && context.call(ANSWER_TIMEOUT, "report", question).await.is_ok()
+            {
+                due = if reported_ts.is_zero() { due } else { Instant::now() + REPORT_INTERVAL };
+                reported_ts = saved_ts;
+                // Over the years every store may be replaced.
+                drop(backup::Stores::find(self.cluster).await);
+            }
+            if self.cluster.settings.key_mode == KeyMode::Keyspaces
+                && let Ok(status) = context.status().await
+            {
+                self.origin.borrow_mut().keyspaces.extend(keyspaces::names(&settings_of(&status)));
+            }
+            sleep(LOOK_INTERVAL).await;
+        }
+    }
+
+    fn open(&self, client: &Client, after: Option<Position>) -> Watch {
+        let cursor =
+            after.map(|after| Cursor::new(client.cluster_id(), &KeyRange::ALL, self.feed_id.get(), after));
+        client.watch(KeyRange::ALL, cursor).in_feed(FEED)
+    }
+}
+
+impl Source for Followed<'_> {
+    fn feed_id(&self) -> u64 {
+        self.feed_id.get()
+    }
+
+    async fn next(&self, after: Option<Position>) -> backup::Result<Option<(Vec<Change>, Position)>> {
+        // A restore counts whole milliseconds.
+        if after.zip(self.stop_ts.get()).is_some_and(|(after, ts)| after.resolved_ts().time() > ts.time()) {
+            return Err(Error::port("the command stops"));
+        }
+        let mut open = self.watch.lock().await;
+        open.take_if(|(reached, _)| *reached != after);
+        loop {
+            let attempt = async {
+                let (reached, watch) = match &mut *open {
+                    Some(open) => open,
+                    None => open.insert((after, self.open(&self.cluster.any().client().await?, after))),
+                };
+                Ok::<_, Failure>(watch.next().await.inspect(|next| *reached = Some(next.cursor.position))?)
+            };
+            match Box::pin(attempt).await {
+                Ok(mut next) if next.cursor.feed_id == self.feed_id.get() => {
+                    if self.cluster.settings.key_mode != KeyMode::Raw {
+                        next.changes
+                            .iter_mut()
+                            .for_each(|change| change.edit.change_keys(|key| encode_key(key)));
+                    }
+                    return Ok(Some((next.changes, next.cursor.position)));
+                }
+                Err(failure) if failure.may_pass() => {
+                    print_error(&failure.hint("the command keeps trying").to_string())
+                }
+                Err(failure) if ![Code::FellBehind, Code::NotFound].contains(&failure.code()) => {
+                    return Err(Error::port(failure));
+                }
+                Ok(_) | Err(_) => return Ok(None),
+            }
+            *open = None;
+            sleep(LOOK_INTERVAL).await;
+        }
+    }
+
+    fn options(&self) -> CreateOptions {
+        let (origin, now) = (self.origin.borrow().clone(), WallTime(Moment::now().0));
+        CreateOptions {
+            origin,
+            now,
+            guarantee: Guarantee::OneInstant,
+            bytes_per_second: self.rate,
+            is_full: false,
+        }
+    }
+
+    fn on_event(&self, event: FollowEvent) {
+        match event {
+            FollowEvent::Saved(position) => self.saved_ts.set(position.resolved_ts()),
+            FollowEvent::Based(created) => {
+                self.has_base.set(true);
+                created.into_iter().for_each(|created| print_line(&create::summary(&created)));
+                print_line("Saving changes. `sheaf backup list` shows the times that can be restored.");
+            }
+            FollowEvent::BaseFailed(error) => {
+                print_error(
+                    &self
+                        .cluster
+                        .failure(error)
+                        .hint("the changes need a backup, so the command tries again")
+                        .to_string(),
+                );
+            }
+            FollowEvent::BaseLost => {
+                self.has_base.set(false);
+                print_error(
+                    "WARNING: the repository has lost objects that the newest changes need, so the command takes a new backup. Run `sheaf backup verify`.",
+                );
+            }
+            FollowEvent::FellBehind => {
+                self.has_base.set(false);
+                print_error(
+                    "WARNING: changes were gone before they were saved. The times from there to the next backup cannot be restored.",
+                );
+            }
+        }
+    }
+}

@@ -1,0 +1,43 @@
+---
+# Saves every change into the repository of the backups. Two pods at once, as during an update, do no harm.
+apiVersion: apps/v1
+kind: Deployment
+metadata: { name: "<name>-backup-follow", namespace: "<namespace>" }
+spec:
+  replicas: 1
+  selector: { matchLabels: { app.kubernetes.io/name: sheaf-backup-follow, app.kubernetes.io/instance: "<name>" } }
+  template:
+    metadata: { labels: { app.kubernetes.io/name: sheaf-backup-follow, app.kubernetes.io/instance: "<name>" } }
+    spec:
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 999
+        runAsGroup: 999
+        fsGroup: 999
+        fsGroupChangePolicy: OnRootMismatch
+        seccompProfile: { type: RuntimeDefault }
+      automountServiceAccountToken: false
+      enableServiceLinks: false
+      containers:
+        - name: backup
+          image: "<image>"
+          command:
+            - sh
+            - -ec
+            - |
+              if [ -e /etc/sheaf/backup/key ]; then export SHEAF_BACKUP_KEY_FILE=/etc/sheaf/backup/key; fi
+              if [ -e /etc/sheaf/backup/ca.crt ]; then export AWS_CA_BUNDLE=/etc/sheaf/backup/ca.crt; fi
+              exec sheaf backup follow "$REPOSITORY"
+          envFrom: [{ secretRef: { name: "<name>-backup" } }]
+          env:
+            - { name: SHEAF_CLUSTER, value: "<join>" }
+            - { name: SHEAF_CERTS, value: /etc/sheaf/certs }
+          securityContext: { allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: { drop: [ALL] } }
+          volumeMounts:
+            - { name: certs, mountPath: /etc/sheaf/certs, readOnly: true }
+            - { name: files, mountPath: /etc/sheaf/backup, readOnly: true }
+            - { name: tmp, mountPath: /tmp }
+      volumes:
+        - { name: files, secret: { secretName: "<name>-backup", defaultMode: 0440 } }
+        - { name: certs, secret: { secretName: "<name>-operator", defaultMode: 0440 } }
+        - { name: tmp, emptyDir: {} }
