@@ -107,6 +107,8 @@ pub enum Violation {
     /// A backup has failed for a reason that no fault explains, or none succeeds without faults.
     #[error("a backup fails: {0}")]
     Backup(String),
+    #[error("{0}")]
+    Feed(String),
     /// Transactions have broken snapshot isolation, or have left something behind.
     #[error("transactions: {0}")]
     Txn(String),

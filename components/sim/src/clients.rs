@@ -424,9 +424,11 @@ pub(crate) fn reply_of(body: AnswerBody) -> Result<Reply, CallError> {
         AnswerBody::Written(Err(error)) | AnswerBody::Read(Err(error)) => Err(call_error(error)),
         AnswerBody::Refused => Err(CallError::NotSent("connection refused".to_owned())),
         AnswerBody::Broken => Err(CallError::Unanswered("connection lost".to_owned())),
-        AnswerBody::Placement(_) | AnswerBody::Admin(_) | AnswerBody::Cut(_) | AnswerBody::Page(_) => {
-            Err(CallError::Unanswered("no answer to this".to_owned()))
-        }
+        AnswerBody::Placement(_)
+        | AnswerBody::Admin(_)
+        | AnswerBody::Cut(_)
+        | AnswerBody::Page(_)
+        | AnswerBody::Journal(_) => Err(CallError::Unanswered("no answer to this".to_owned())),
     }
 }
 
@@ -480,6 +482,7 @@ pub(crate) fn learn(cache: &mut RegionCache, body: AnswerBody) -> Result<(), Str
         | AnswerBody::Admin(_)
         | AnswerBody::Cut(_)
         | AnswerBody::Page(_)
+        | AnswerBody::Journal(_)
         | AnswerBody::Broken => Err("connection lost".to_owned()),
     }
 }

@@ -31,6 +31,7 @@ pub mod care;
 pub mod checks;
 pub mod clients;
 mod driver;
+pub mod feeds;
 pub mod operator;
 pub mod outage;
 pub mod plan;

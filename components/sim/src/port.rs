@@ -2,6 +2,7 @@
 
 use std::{
     cell::{Cell, RefCell},
+    pin::pin,
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
@@ -13,7 +14,9 @@ use std::{
 use futures::{
     Stream, StreamExt,
     channel::oneshot::{self, Sender},
+    future::{Either, select},
 };
+use placement::PlacementRequest;
 use types::{Instant, StoreId, txn::Timestamp};
 
 use crate::{
@@ -41,6 +44,10 @@ pub(crate) enum Order {
 struct Woken(AtomicBool);
 
 impl Port {
+    pub(crate) fn with_ids_from(first_id: u64) -> Port {
+        Port { last_id: Cell::new(first_id), ..Port::default() }
+    }
+
     /// Polls procedures for as long as they wake themselves, or until one ends.
     pub(crate) fn poll<T>(
         &self,
@@ -87,6 +94,26 @@ impl Port {
         let (caller, answer) = oneshot::channel();
         self.order(Order::Call(store_id, Box::new(body), caller));
         answer.await.unwrap_or(AnswerBody::Refused)
+    }
+
+    /// Returns the answer to a call, if it comes within two seconds.
+    pub(crate) async fn call_briefly(&self, store_id: StoreId, body: CallBody) -> Option<AnswerBody> {
+        match select(pin!(self.call(store_id, body)), pin!(self.pass(Duration::from_secs(2)))).await {
+            Either::Left((answer, _)) => Some(answer),
+            Either::Right(_) => None,
+        }
+    }
+
+    /// Asks placement through some store.
+    pub(crate) async fn request<C: PlacementRequest>(&self, request: C) -> Option<C::Answer> {
+        let stores = self.store_ids();
+        let at = usize::try_from(self.time().0 / 1_000).ok()?.checked_rem(stores.len())?;
+        let AnswerBody::Placement(answer) =
+            self.call_briefly(stores[at], CallBody::Placement(request.into())).await?
+        else {
+            return None;
+        };
+        answer.and_then(C::unwrap).ok()
     }
 
     pub(crate) async fn pass(&self, time: Duration) {

@@ -157,6 +157,7 @@ impl Readers {
             | AnswerBody::Admin(_)
             | AnswerBody::Cut(_)
             | AnswerBody::Page(_)
+            | AnswerBody::Journal(_)
             | AnswerBody::Refused
             | AnswerBody::Broken => return self.on_result(world, at, running, None),
         };

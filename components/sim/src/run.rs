@@ -7,6 +7,7 @@ use crate::{
     care::{Cause, Overlaps, ending},
     checks::{self, Violation},
     clients::{Clients, Workload},
+    feeds::Feeds,
     operator::{Operator, REGIONS_MAX},
     outage::{self, Figures, Outage},
     plan::Plan,
@@ -30,6 +31,9 @@ const BACKUP_MAX: Duration = Duration::from_secs(120);
 
 /// The time without faults in which transactions must end, and their locks and old versions must go.
 const SWEEP_MAX: Duration = Duration::from_secs(90);
+
+/// The time without faults in which watches must catch up. One may be down for a while, and then read in small pages.
+const WATCH_MAX: Duration = Duration::from_secs(60);
 
 /// The number of sessions that read from any peer. They are few, so that the clients still make most of the load.
 const READER_COUNT: usize = 3;
@@ -91,6 +95,8 @@ pub struct Totals {
     pub upgrades: u64,
     /// Backups that were restored, and entered the history.
     pub backups: u64,
+    /// Changes that watches have delivered.
+    pub changes: u64,
     /// Transactions that were committed.
     pub transactions: u64,
     /// Scans that a store answered for a region as it was.
@@ -182,6 +188,9 @@ pub fn run(seed: u64, goal: Goal, is_trace_kept: bool) -> Report {
     }
     if rng.happens(500) {
         scene.txns = Some(Txns::begin(&mut scene.world, seed, workload.key_count));
+    }
+    if rng.happens(500) {
+        scene.feeds = Some(Feeds::begin(&mut scene.world, seed, workload.key_count, rng.happens(500)));
     }
     let (mut time, mut outages) = Default::default();
     let outcome = play(&mut scene, seed, goal, &mut time, &mut outages);
@@ -291,6 +300,8 @@ pub fn recover(scene: &mut Scene) -> Result<(), Violation> {
     scene.clients.stop();
     scene.readers.stop();
     end_transactions(scene)?;
+    end_feeds(scene)?;
+    scene.txns.iter().try_for_each(|txns| txns.check().map(drop))?;
     loop {
         let (deadline, region_count) =
             (scene.world.now() + CONVERGENCE_MAX, scene.world.client_regions().len());
@@ -309,7 +320,7 @@ pub fn recover(scene: &mut Scene) -> Result<(), Violation> {
     scene.clients.history().check().map(drop).map_err(|violation| Violation::History(Box::new(violation)))
 }
 
-/// Stops the transactions, and checks that their locks and old versions go, and that they had snapshot isolation.
+/// Stops the transactions, and checks that their locks and old versions go.
 fn end_transactions(scene: &mut Scene) -> Result<(), Violation> {
     scene.txns.iter_mut().for_each(Txns::stop);
     let leftover = |scene: &Scene| scene.txns.as_ref()?.leftover(&scene.world);
@@ -317,7 +328,26 @@ fn end_transactions(scene: &mut Scene) -> Result<(), Violation> {
     if let Some(what) = leftover(scene) {
         return Err(Violation::Txn(format!("{what}\n{}", checks::show(&scene.world))));
     }
-    scene.txns.iter().try_for_each(|txns| txns.check().map(drop))
+    Ok(())
+}
+
+/// Checks that the watches catch up, and that the journals go with their feeds.
+fn end_feeds(scene: &mut Scene) -> Result<(), Violation> {
+    let newest = scene.world.truth.lock().newest();
+    let stuck =
+        |scene: &Scene, what| Err(Violation::Feed(format!("W5: {what}\n{}", checks::show(&scene.world))));
+    if !scene.advance(scene.world.now() + WATCH_MAX, |scene| {
+        scene.feeds.iter().all(|it| it.have_caught_up(newest))
+    })? {
+        return stuck(scene, "a watch does not catch up");
+    }
+    scene.feeds.iter_mut().for_each(|feeds| feeds.stop(&mut scene.world));
+    if !scene.advance(scene.world.now() + CONVERGENCE_MAX, |scene| {
+        scene.feeds.iter().all(|it| it.are_gone(&scene.world))
+    })? {
+        return stuck(scene, "a journal outlasts its feed");
+    }
+    Ok(())
 }
 
 fn are_idle(scene: &Scene) -> bool {
@@ -350,6 +380,7 @@ impl Totals {
             verifications: scene.operator.verification_count,
             upgrades: scene.operator.upgrade_count,
             backups: scene.backups.as_ref().map_or(0, Backups::restored_count),
+            changes: scene.feeds.as_ref().map_or(0, |feeds| feeds.counts().changes),
             transactions: scene.txns.as_ref().map_or(0, Txns::committed_count),
             past_scans: counters.past_scans,
             merges: scene.checks.regions_seen().len().saturating_sub(scene.world.client_regions().len())
@@ -393,6 +424,7 @@ impl Totals {
         self.verifications += other.verifications;
         self.upgrades += other.upgrades;
         self.backups += other.backups;
+        self.changes += other.changes;
         self.transactions += other.transactions;
         self.past_scans += other.past_scans;
         self.merges += other.merges;

@@ -7,6 +7,7 @@ use crate::{
     care::Care,
     checks::{Checks, Violation},
     clients::Clients,
+    feeds::Feeds,
     operator::Operator,
     plan::Plan,
     readers::{FIRST_READER, Readers},
@@ -27,6 +28,8 @@ pub struct Scene {
     pub backups: Option<Backups>,
     /// At first there are none.
     pub txns: Option<Txns>,
+    /// At first there are none.
+    pub feeds: Option<Feeds>,
     pub operator: Operator,
     pub plan: Plan,
     pub checks: Checks,
@@ -53,6 +56,7 @@ impl Scene {
             readers,
             backups: None,
             txns: None,
+            feeds: None,
             operator,
             plan,
             checks: Checks::new(),
@@ -123,6 +127,7 @@ impl Scene {
                         .txns
                         .as_mut()
                         .map_or(Ok(()), |txns| txns.on_answer(&mut self.world, *answered))?,
+                    Site::Feeds => self.advance_feeds(|feeds| feeds.on_answer(*answered))?,
                     Site::Probes => self.probe_answers.push(*answered),
                     Site::Host(_) => {}
                 },
@@ -137,6 +142,7 @@ impl Scene {
                 Step::Alarm(Alarm::Txn(number)) => {
                     self.txns.as_mut().map_or(Ok(()), |txns| txns.on_alarm(&mut self.world, number))?
                 }
+                Step::Alarm(Alarm::Feed(number)) => self.advance_feeds(|feeds| feeds.on_alarm(number))?,
                 Step::Alarm(Alarm::Care) => {
                     self.care.look(&mut self.world, std::mem::take(&mut self.has_backup_call))?
                 }
@@ -145,6 +151,12 @@ impl Scene {
                 }
             }
         }
+    }
+
+    fn advance_feeds(&mut self, event: impl FnOnce(&mut Feeds)) -> Result<(), Violation> {
+        let Some(feeds) = &mut self.feeds else { return Ok(()) };
+        event(feeds);
+        feeds.advance(&mut self.world, self.txns.as_ref())
     }
 
     /// Gives the backups an event, and lets them go on.

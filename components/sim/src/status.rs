@@ -110,7 +110,7 @@ fn log_status(peer: &RegionStatus, state: &RaftState) -> Option<LogStatus> {
 /// Returns a digest of a region's replicated data, or `None` if the engine is dead and its store is about to stop.
 fn digest(region: &Region, data: &dyn KvSnapshot) -> Option<u128> {
     let mut hasher = Xxh3::new();
-    let mut walk = RegionRows::new(region.id, &region.range).walk_stored();
+    let mut walk = RegionRows::compared(region.id, &region.range).walk_stored();
     let walked = walk.advance(data, &mut Budget::new(usize::MAX), |key, value| {
         hasher.update(&(key.len() as u64).to_le_bytes());
         hasher.update(key);

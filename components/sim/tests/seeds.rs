@@ -29,6 +29,7 @@ fn the_first_seeds_hold() {
     assert!(totals.succeeded * 2 > totals.requests, "most requests succeed in spite of everything");
     assert!(totals.backups > 25, "backups succeed too: {}", totals.backups);
     assert!(totals.transactions > 100, "and transactions: {}", totals.transactions);
+    assert!(totals.changes > 1_000, "and watches: {}", totals.changes);
     if by_tier(false, true) {
         assert_covered(&totals, regions_most);
     }

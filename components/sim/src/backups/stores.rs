@@ -36,6 +36,11 @@ impl Stores for Port {
         Ok(ts.map(|ts| (range.clone(), ts)))
     }
 
+    async fn timestamp(&self) -> Result<Timestamp> {
+        let answer = self.request(placement::AllocateTimestamps { count: 1 }).await;
+        answer.map(|it| Timestamp(it.version())).ok_or_else(|| Error::port("placement does not answer"))
+    }
+
     async fn step(&self, store_id: StoreId, step: CutStep, pin_id: u64) -> Result<CutReport> {
         let answer = self.call(store_id, CallBody::Cut(step, pin_id)).await;
         if let AnswerBody::Cut(Ok(report)) = answer {

@@ -224,6 +224,7 @@ impl Splits {
             | AnswerBody::Read(_)
             | AnswerBody::Cut(_)
             | AnswerBody::Page(_)
+            | AnswerBody::Journal(_)
             | AnswerBody::Placement(_) => {}
         }
         Ok(())

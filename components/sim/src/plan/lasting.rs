@@ -51,7 +51,7 @@ impl Plan {
     }
 
     /// Makes splits and merges frequent. An upgrade takes seconds, and would seldom meet a merge.
-    pub(crate) fn favour_merges(&mut self) {
+    pub fn favour_merges(&mut self) {
         self.weights.extend([(Kind::Split, 90), (Kind::Merge, 150)]);
     }
 

@@ -51,6 +51,7 @@ pub enum Alarm {
     Operator(u64),
     /// The end of a backup's sleep.
     Backup(u64),
+    Feed(u64),
     /// The end of a sleep of the transactions' clients.
     Txn(u64),
     /// The next step of the plan of faults.

@@ -6,6 +6,7 @@ use parking_lot::Mutex;
 use store::{AdminAction, RequestContext};
 use types::{
     Answer, CutReport, CutStep, Outcome, Page, PinRead, Query, RecoveryOrder, RegionId, Request, Token,
+    feed::{JournalAnswer, JournalCall},
 };
 
 use super::{HostId, network::Site};
@@ -35,11 +36,11 @@ pub enum CallBody {
     /// A step of the cut with this pin.
     Cut(CutStep, u64),
     ReadPin(PinRead),
+    Journal(JournalCall),
 }
 
 /// The result of a call.
 #[derive(Clone, Debug, PartialEq)]
-#[expect(clippy::large_enum_variant, reason = "few answers exist at a time, and tests match on them")]
 pub enum AnswerBody {
     Written(store::Result<Outcome>),
     Read(store::Result<Answer>),
@@ -49,6 +50,7 @@ pub enum AnswerBody {
     Admin(store::Result<()>),
     Cut(store::Result<CutReport>),
     Page(store::Result<Page>),
+    Journal(store::Result<JournalAnswer>),
     /// No process listened, so the call was not carried out.
     Refused,
     /// The connection broke, and the outcome of the call is unknown.

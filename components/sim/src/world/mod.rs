@@ -24,6 +24,7 @@ mod stall;
 mod summary;
 mod time;
 mod trace;
+pub(crate) mod truth;
 mod versions;
 
 use std::{
@@ -109,6 +110,7 @@ pub struct World {
     pub(crate) has_had_wrong_value: bool,
     /// The last time at which a value was damaged.
     pub(crate) damaged_at: Moment,
+    pub(crate) truth: Arc<parking_lot::Mutex<truth::Truth>>,
 }
 
 /// The function that opens the log of a machine. It gets the log in memory, which knows the faults of the disk.
@@ -162,6 +164,7 @@ impl World {
             misstep: None,
             has_had_wrong_value: false,
             damaged_at: Moment::ZERO,
+            truth: Arc::default(),
         }
     }
 
@@ -617,7 +620,7 @@ impl World {
             config.election_timeout = self.rng.pick(&ELECTION_TIMEOUTS);
         }
         let (log, kv) = host.disk.open();
-        let kv: Arc<dyn KvEngine> = Arc::new(StallingKv((self.open_data)(&log, kv)));
+        let kv: Arc<dyn KvEngine> = Arc::new(StallingKv((self.open_data)(&log, kv), Arc::clone(&self.truth)));
         let birth = |log| Birth {
             binary: host.binary,
             marker: Arc::clone(&host.marker),

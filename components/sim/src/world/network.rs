@@ -26,6 +26,8 @@ pub enum Site {
     Operator,
     /// The machine that takes backups.
     Backup,
+    /// The machine that watches feeds.
+    Feeds,
     /// The machine of the transactions' clients.
     Txns,
     /// The machine that probes regions during an outage.

@@ -166,6 +166,9 @@ impl Process {
             CallBody::ReadPin(read) => {
                 self.answers.responder(id, AnswerBody::Page).reply(self.store.read_pin(&read))
             }
+            CallBody::Journal(call) => {
+                self.store.ask_journal(call, self.answers.responder(id, AnswerBody::Journal))
+            }
             CallBody::Placement(call) => self.placement.call(call, self.answers.placement_responder(id)),
             CallBody::Admin(region_id, action) => {
                 let responder = self.answers.responder(id, AnswerBody::Admin);

@@ -18,8 +18,9 @@ use std::{
 use actor::{Now, Runnable};
 use bytes::Bytes;
 use engine::{KvBatch, KvEngine, KvSnapshot, Result, StagedFile};
+use parking_lot::Mutex;
 
-use super::{HostId, Rng, World, pool::Work};
+use super::{HostId, Rng, World, pool::Work, truth::Truth};
 
 /// The share of all rounds that stall, in thousandths ...
 const ANY_PERMILLE: u64 = 5;
@@ -142,8 +143,8 @@ impl World {
     }
 }
 
-/// A KV engine whose calls stall in a [`StalledRound`].
-pub(super) struct StallingKv(pub(super) Arc<dyn KvEngine>);
+/// A KV engine whose calls stall in a [`StalledRound`], and whose writes the checks see.
+pub(super) struct StallingKv(pub(super) Arc<dyn KvEngine>, pub(super) Arc<Mutex<Truth>>);
 
 impl StallingKv {
     fn after(&self, call: EngineCall) -> &dyn KvEngine {
@@ -155,6 +156,7 @@ impl StallingKv {
 impl KvEngine for StallingKv {
     fn write(&self, batch: &KvBatch) -> Result<()> {
         self.after(EngineCall::Write).write(batch)?;
+        self.1.lock().on_write(batch);
         // Others may see a write long before its caller goes on.
         EngineCall::Write.stall();
         Ok(())

@@ -299,7 +299,9 @@ impl Cluster {
                 Step::Stopped(host, reason) => panic!("host {} stopped by itself: {reason}", host.0),
                 Step::Still(_)
                 | Step::Started(_)
-                | Step::Alarm(Alarm::Care | Alarm::Fault(_) | Alarm::Backup(_) | Alarm::Txn(_)) => {}
+                | Step::Alarm(
+                    Alarm::Care | Alarm::Fault(_) | Alarm::Backup(_) | Alarm::Feed(_) | Alarm::Txn(_),
+                ) => {}
             }
         }
     }

@@ -5,6 +5,7 @@ mod backups;
 mod clocks;
 mod copies;
 mod damage;
+mod feeds;
 mod half_broken;
 mod links;
 mod load;

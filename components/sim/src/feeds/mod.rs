@@ -1,0 +1,172 @@
+//! Watches and a continuous backup, with the production code of the crates `watch` and `backup` over the simulated network.
+//!
+//! | invariant | checked |
+//! | --- | --- |
+//! | **W1** Up to its cursor a consumer has exactly the applied changes of its keys, in each key's order, across its restarts. | at each answer, and at each write of an engine |
+//! | **W2** No replica applies a new change at or below a mark for its key. | at each write of an engine |
+//! | **W3** Replicas write equal rows. A consumer falls behind only if a row after its cursor was trimmed. | at each write, and at each such error |
+//! | **W4** A backup that is rolled forward has the raw keys of that time, and is one read of all accounts. | at each restore |
+//! | **W5** Without faults, marks pass every write. Journals go with their feeds. | at the end |
+
+mod tasks;
+
+use std::{
+    cell::{Cell, RefCell},
+    collections::BTreeMap,
+    rc::Rc,
+    sync::Arc,
+    time::Duration,
+};
+
+use backup::mem::Pairs;
+use futures::{FutureExt, channel::oneshot::Sender, future::LocalBoxFuture, stream::FuturesUnordered};
+use kv::journal::Head;
+use parking_lot::Mutex;
+use types::{
+    KeyRange,
+    feed::{self, Position},
+    txn::Timestamp,
+};
+
+use crate::{
+    checks::Violation,
+    clients::key,
+    port::{Order, Port},
+    txns::Txns,
+    world::{Alarm, AnswerBody, Answered, CallId, Rng, World, network::Site, truth::Truth},
+};
+
+/// The number of an alarm that ends no sleep.
+const POLL: u64 = 0;
+
+pub struct Feeds {
+    shared: Rc<Shared>,
+    tasks: FuturesUnordered<LocalBoxFuture<'static, ()>>,
+    calls: BTreeMap<CallId, Sender<AnswerBody>>,
+    sleepers: BTreeMap<u64, Sender<()>>,
+}
+
+/// The things that the checks have seen.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct FeedCounts {
+    pub changes: u64,
+    pub falls: u64,
+    pub restores: u64,
+}
+
+/// The state that all tasks share.
+struct Shared {
+    port: Port,
+    rng: RefCell<Rng>,
+    truth: Arc<Mutex<Truth>>,
+    /// The newest list that a store knows.
+    feeds: RefCell<feed::Feeds>,
+    /// The position of each consumer.
+    reached: RefCell<Vec<Position>>,
+    /// The restored keys that the transactions have not checked yet.
+    restored: RefCell<Vec<(Timestamp, Pairs)>>,
+    counts: Cell<FeedCounts>,
+}
+
+impl Feeds {
+    /// Begins with an operator and two consumers. With `has_backup` the feed has all keys, and a continuous backup.
+    pub fn begin(world: &mut World, seed: u64, key_count: u64, has_backup: bool) -> Feeds {
+        let mut rng = Rng::new(seed, "feeds");
+        let range = if has_backup { KeyRange::ALL } else { KeyRange::new(key(1), key(key_count - 1)) };
+        let first = 1 + rng.below(key_count - 2);
+        let narrow = KeyRange::new(key(first), key(first + 1));
+        let shared = Rc::new(Shared {
+            // Its pins must differ from those of the other backups.
+            port: Port::with_ids_from(1 << 40),
+            rng: RefCell::new(rng),
+            truth: Arc::clone(&world.truth),
+            feeds: RefCell::default(),
+            reached: RefCell::new(vec![Position::default(); 2]),
+            restored: RefCell::default(),
+            counts: Cell::default(),
+        });
+        shared.truth.lock().is_on = true;
+        let tasks = FuturesUnordered::new();
+        tasks.push(tasks::operate(Rc::clone(&shared), range.clone()).boxed_local());
+        for (number, keys) in [range, narrow].into_iter().enumerate() {
+            tasks.push(tasks::consume(Rc::clone(&shared), number, keys).boxed_local());
+        }
+        if has_backup {
+            tasks.push(tasks::back_up(Rc::clone(&shared)).boxed_local());
+        }
+        world.alarm(world.now() + Duration::from_secs(1), Alarm::Feed(POLL));
+        Feeds { shared, tasks, calls: BTreeMap::new(), sleepers: BTreeMap::new() }
+    }
+
+    #[must_use]
+    pub fn counts(&self) -> FeedCounts {
+        self.shared.counts.get()
+    }
+
+    /// Returns whether the consumers have passed every change so far. There is no feed below cluster version 4.
+    pub(crate) fn have_caught_up(&self, newest: Position) -> bool {
+        self.shared.feeds.borrow().revision == 0 || self.shared.reached.borrow().iter().all(|it| *it > newest)
+    }
+
+    /// Ends the consumers, and drops the feeds.
+    pub(crate) fn stop(&mut self, world: &mut World) {
+        self.tasks.clear();
+        self.shared.truth.lock().is_on = false;
+        self.tasks.push(tasks::drop_all(Rc::clone(&self.shared)).boxed_local());
+        world.alarm(world.now(), Alarm::Feed(POLL));
+    }
+
+    pub(crate) fn are_gone(&self, world: &World) -> bool {
+        let has_rows = |host| {
+            let Some((store, (_, kv))) = world.store(host).zip(world.engines(host)) else { return false };
+            let heads = Head::all_in(&KeyRange::ALL, &*kv.snapshot()).unwrap_or_default();
+            heads.iter().any(|head| store.find_region(&head.anchor).is_some())
+        };
+        self.shared.feeds.borrow().list.is_empty() && !world.hosts().any(has_rows)
+    }
+
+    pub(crate) fn on_answer(&mut self, answered: Answered) {
+        if let Some(caller) = self.calls.remove(&answered.id) {
+            drop(caller.send(answered.body));
+        }
+    }
+
+    pub(crate) fn on_alarm(&mut self, number: u64) {
+        self.sleepers.remove(&number).into_iter().for_each(|sleeper| sleeper.send(()).unwrap_or_default());
+    }
+
+    /// Runs the tasks until all wait for the world, and carries out their orders.
+    pub(crate) fn advance(&mut self, world: &mut World, txns: Option<&Txns>) -> Result<(), Violation> {
+        let Shared { port, feeds, restored, truth, .. } = &*self.shared;
+        for settings in world.hosts().filter_map(|host| world.settings(host)) {
+            let known = &settings.lock().feeds;
+            if known.revision > feeds.borrow().revision {
+                feeds.replace((**known).clone());
+            }
+        }
+        while port.poll(world, &mut self.tasks).is_some() {}
+        for order in port.take_orders() {
+            match order {
+                Order::Sleep(time, sleeper) => {
+                    let number = port.new_id();
+                    self.sleepers.insert(number, sleeper);
+                    world.alarm(world.now() + time, Alarm::Feed(number));
+                }
+                // The callers of these two go on with the next event.
+                Order::Settle(caller) => match txns {
+                    Some(txns) => txns.settle(world, caller),
+                    None => drop(caller.send(None)),
+                },
+                Order::Call(store_id, body, caller) => {
+                    self.calls.extend(
+                        world.host_of(store_id).map(|host| (world.call(Site::Feeds, host, *body), caller)),
+                    );
+                }
+            }
+        }
+        for (ts, pairs) in restored.take() {
+            txns.into_iter().for_each(|txns| txns.record_backup(ts, &pairs));
+        }
+        truth.lock().violation.take().map_or(Ok(()), |text| Err(Violation::Feed(text)))
+    }
+}
