@@ -1,31 +1,44 @@
 #!/usr/bin/env bash
-# Usage: examples.sh lint|build FOLDER. Takes the programs out of docs/manual/clients.md, and lints those in Go and Python.
+# Usage: examples.sh lint|build FOLDER. Takes the programs out of the manual's clients.md and watch.md, and lints those in Go and Python.
 # `build` also compiles them into the folder: the Rust program as a user would, outside the checkout and from a git URL.
 set -euo pipefail
-mkdir -p "$2/go"
+mkdir -p "$2/go/watch"
 verb=$1 folder=$(realpath "$2")
 root=$(cd "$(dirname "$0")/.." && pwd)
 
-# Prints the page's blocks of one language.
+# Prints the blocks of one language, of clients.md or of the named page.
 blocks() {
-    awk -v fence="\`\`\`$1" '/^```/ { inside = ($0 == fence); next } inside' "$root/docs/manual/clients.md"
+    awk -v fence="\`\`\`$1" '/^```/ { inside = ($0 == fence); next } inside' "$root/docs/manual/${2:-clients}.md"
 }
 
 cd "$folder"
-blocks go >go/main.go
-cp "$root"/tests/clients/go/go.{mod,sum} go
-gofmt go/main.go | diff go/main.go -
-go -C go vet .
+[ -x python/bin/python ] || python3 -m venv python
+PATH=$folder/python/bin:$folder/plugins:$PATH
+pip install --quiet --disable-pip-version-check mypy==2.5.0 ruff==0.16.9 grpcio-tools==1.86.1 types-grpcio==1.85.0.20261028 \
+    types-protobuf==7.37.0.20261227 "$(grep -o 'tikv-python==[0-9.]*' "$root/docs/manual/clients.md")"
 
 blocks python >example.py
-[ -x python/bin/python ] || python3 -m venv python
-python/bin/pip install --quiet --disable-pip-version-check mypy==2.5.0 ruff==0.16.9 \
-    "$(grep -o 'tikv-python==[0-9.]*' "$root/docs/manual/clients.md")"
-python/bin/ruff check --quiet --isolated example.py
-python/bin/mypy --strict --no-error-summary example.py
+blocks python watch >cache.py
+cp "$root/proto/changes.proto" .
+blocks text watch | grep '^python ' | sh -e
+ruff check --quiet --isolated example.py cache.py
+mypy --strict --no-error-summary --follow-imports silent --untyped-calls-exclude changes_pb2_grpc example.py cache.py
+
+blocks go >go/main.go
+blocks go watch >go/watch/main.go
+cp "$root"/tests/clients/go/go.{mod,sum} go
+cp changes.proto go/watch
+GOBIN=$folder/plugins go -C go install google.golang.org/protobuf/cmd/protoc-gen-go
+GOBIN=$folder/plugins go install google.golang.org/grpc/cmd/protoc-gen-go-grpc@v1.3.0
+blocks text watch | sed -n 's/^protoc /python -m grpc_tools.protoc /p' | (cd go/watch && sh -e)
+for file in go/main.go go/watch/main.go; do
+    gofmt "$file" | diff "$file" -
+done
+go -C go vet ./...
 [ "$verb" = build ] || exit 0
 
 go -C go build -o ../example-go .
+go -C go build -o ../watch-go ./watch
 
 # A repository of its own holds the working tree, so that changes count before they are committed.
 snapshot() {

@@ -17,6 +17,8 @@ tests:
       - { series: 'sheaf_placement_disputed_regions{job="sheaf",instance="ill"}', values: 1+0x30 }
       - { series: 'up{job="sheaf",instance="well"}', values: 1+0x30 }
       - { series: 'up{job="sheaf",instance="ill"}', values: 0+0x30 }
+      - { series: 'sheaf_backup_lag_seconds{job="sheaf",instance="well"}', values: 35+0x30 }
+      - { series: 'sheaf_backup_lag_seconds{job="sheaf",instance="ill"}', values: 35+60x30 }
       - { series: 'sheaf_backup_overdue{job="sheaf",instance="well"}', values: 0+0x30 }
       - { series: 'sheaf_backup_overdue{job="sheaf",instance="ill"}', values: 1+0x30 }
       - { series: 'sheaf_txn_safe_point_lag_seconds{job="sheaf",instance="well"}', values: 0+0x30 }
@@ -152,6 +154,11 @@ tests:
         exp_alerts:
           - exp_labels: { job: sheaf, severity: warning, code: backup-overdue }
             exp_annotations: { summary: "The last backup is older than backup_max_age: sheaf explain backup-overdue" }
+      - alertname: SheafBackupLag
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: { job: sheaf, severity: warning, code: backup-lag }
+            exp_annotations: { summary: "The continuous backup is behind: sheaf explain backup-lag" }
       - alertname: SheafRestoreOpen
         eval_time: 20m
         exp_alerts:

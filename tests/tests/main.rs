@@ -32,3 +32,4 @@ mod stock_client;
 mod tikv;
 mod transactions;
 mod upgrades;
+mod watches;

@@ -12,7 +12,7 @@ use crate::{
     systems::{self, PAGE, grouped, header, millis, number},
 };
 
-const TABLES: [&str; 4] = ["faults", "transactions", "operations", "backups"];
+const TABLES: [&str; 5] = ["faults", "transactions", "operations", "backups", "watches"];
 
 const FAULTS_FLAGS: &str = "put --keys 100k --rate 3k --warmup 2s --duration 10s";
 const FAULTS: [(&str, &str); 6] = [
@@ -59,6 +59,7 @@ pub(crate) async fn measure(Options { tables, page }: &Options) -> Result<()> {
             "faults" => (format!("sheaf bench {FAULTS_FLAGS} …"), faults().await?),
             "transactions" => (format!("sheaf bench … {TRANSACTIONS_FLAGS}"), transactions().await?),
             "operations" => ("measure …".to_owned(), operations(&OPERATIONS).await?),
+            "watches" => ("measure …".to_owned(), operations(&["watch", "watch --regions 1000"]).await?),
             _ => ("measure …".to_owned(), operations(&["cuts"]).await?),
         };
         systems::publish(page, name, &systems::own_origin(command).await?, &table)?;

@@ -34,6 +34,7 @@ mod systems;
 mod table;
 mod testbed;
 mod versus;
+mod watch;
 
 use std::fs;
 
@@ -50,7 +51,7 @@ enum Verb {
     Large(large::Options),
     /// A long mixed load beside scrubs, backups, moves and kills: right answers, and bounded memory, files and disks.
     Soak(soak::Options),
-    /// Faults, transactions, operations and backups of Sheaf alone.
+    /// Faults, transactions, operations, backups and watches of Sheaf alone.
     Alone(alone::Options),
     /// Write the tables of the page again from its result files.
     Page,

@@ -2,7 +2,9 @@
 
 use anyhow::Result;
 
-use crate::{backup, costs, figures::Summary, idle, moving, overload, presplit, restart, steady, stores};
+use crate::{
+    backup, costs, figures::Summary, idle, moving, overload, presplit, restart, steady, stores, watch,
+};
 
 #[derive(clap::Parser)]
 pub(crate) enum Operation {
@@ -25,6 +27,8 @@ pub(crate) enum Operation {
     Cuts(backup::CutOptions),
     /// Back up and restore much data: time, memory, the upload after a change, and the cost to clients.
     Backup(backup::SizeOptions),
+    /// Puts in a feed: their throughput, the delay of a watch, and the lag of a continuous backup.
+    Watch(watch::Options),
     /// Send more requests than the stores can take: number of answers in time.
     Overload(overload::Options),
 }
@@ -42,6 +46,7 @@ impl Operation {
             Operation::Steady(options) => steady::measure(options, &mut summary).await?,
             Operation::Cuts(options) => backup::measure_cuts(options, &mut summary).await?,
             Operation::Backup(options) => backup::measure_size(options, &mut summary).await?,
+            Operation::Watch(options) => Box::pin(watch::measure(options, &mut summary)).await?,
             Operation::Overload(options) => overload::measure(options, &mut summary).await?,
         }
         Ok(summary)

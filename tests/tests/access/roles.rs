@@ -47,7 +47,7 @@ fn allowed(path: &str) -> &'static [&'static str] {
     let has = |words: &[&str]| words.iter().any(|word| path.contains(word));
     match path {
         _ if has(&["Health/", "livez", "readyz"]) => &CALLERS,
-        _ if has(&["StoreTransport/", "RegisterStore", "Survey", "Order"]) => &["store-1"],
+        _ if has(&["StoreTransport/", "RegisterStore", "Survey", "Order", "Journal/"]) => &["store-1"],
         _ if has(&["/Init", "ListAudit", "ListLocks"]) => &["store-1", "operator"],
         // A store's lock resolver is a client.
         _ if has(&["BatchCommands", "GetMembers", "/Tso", "/ScanRegions"]) || path.ends_with("/GetStore") => {
@@ -57,7 +57,7 @@ fn allowed(path: &str) -> &'static [&'static str] {
         _ if has(&["ClusterStatus", "/List", "GetVitals", "GetHistory"]) || PAGES.contains(&path) => {
             &["store-1", "operator", "reader"]
         }
-        _ if has(&["/sheaf.", "Split", "Scatter"]) => &["operator"],
+        _ if has(&["/sheaf.admin.", "Split", "Scatter"]) => &["operator"],
         _ => &["client", "operator"],
     }
 }

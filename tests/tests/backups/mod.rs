@@ -2,6 +2,7 @@
 
 mod bucket;
 mod consent;
+mod continuous;
 mod empty_key;
 mod encryption;
 mod faults;

@@ -14,7 +14,7 @@ pub(crate) enum Class {
     Creates,
     /// It puts load on a cluster, and prints a report. It needs consent only to split a given cluster.
     Measures,
-    /// It waits for an operation.
+    /// It waits for an operation, or for changes.
     Waits,
     /// It runs stores.
     Serves,
@@ -32,6 +32,7 @@ const TABLE: &[(Class, &str, &[&str])] = &[
     (Class::Reads, "setting", &["list", "get"]),
     (Class::Reads, "key", &["get", "scan", "count"]),
     (Class::Reads, "keyspace", &["list"]),
+    (Class::Reads, "feed", &["list"]),
     (Class::Reads, "lock", &["list"]),
     (Class::Reads, "safe-point", &["list"]),
     (Class::Reads, "backup", &["list", "show", "verify"]),
@@ -47,6 +48,7 @@ const TABLE: &[(Class, &str, &[&str])] = &[
     (Class::Changes, "setting", &["set", "unset"]),
     (Class::Changes, "key", &["put", "delete", "import"]),
     (Class::Changes, "keyspace", &["create"]),
+    (Class::Changes, "feed", &["create", "drop"]),
     (Class::Changes, "lock", &["end"]),
     (Class::Changes, "safe-point", &["release"]),
     (Class::Changes, "backup", &["repair", "prune", "restore", "abandon"]),
@@ -56,12 +58,13 @@ const TABLE: &[(Class, &str, &[&str])] = &[
     (Class::Changes, "debug", &["bundle"]),
     (Class::Changes, "bench", &["clean"]),
     (Class::Creates, "", &["init"]),
-    (Class::Creates, "backup", &["create", "keygen"]),
+    (Class::Creates, "backup", &["create", "follow", "keygen"]),
     (Class::Creates, "cert", &["ca", "store", "client", "operator", "reader"]),
     (Class::Measures, "bench", &["put", "get", "mixed", "load", "run", "sweep"]),
     (Class::Waits, "op", &["wait"]),
+    (Class::Waits, "key", &["watch"]),
     (Class::Serves, "", &["start", "demo"]),
-    (Class::Generates, "generate", &["completion", "man", "systemd", "alerts", "dashboard"]),
+    (Class::Generates, "generate", &["completion", "man", "systemd", "alerts", "dashboard", "backup-follow"]),
     (Class::Generates, "generate", &["backup-service", "backup-timer", "kubernetes", "rollout", "compose"]),
     (Class::Generates, "key", &["export"]),
 ];

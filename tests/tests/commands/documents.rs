@@ -23,6 +23,7 @@ const OTHERS: &[&str] = &[
     "docs/manual/upgrade.md",
     "docs/manual/measure.md",
     "docs/manual/keys.md",
+    "docs/manual/watch.md",
     "docs/manual/backup.md",
     "docs/manual/transactions.md",
 ];
@@ -38,15 +39,19 @@ const LONG_FLAGS: [&str; 9] =
     ["--duration", "--ops", "--warmup", "--keys", "--regions", "--active", "--rate", "--p99", "--values"];
 const SHORT_FLAGS: &str = "--ops 200 --warmup 0s --keys 100";
 
-/// Stores that a document starts. They end with it.
+/// Stores and other lasting commands that a document starts. They end with it.
 #[derive(Default)]
 pub(crate) struct Started(Vec<Child>);
 
 impl Started {
     /// Runs `sheaf start` with these arguments in `folder`.
     pub(crate) fn start(&mut self, folder: &Path, arguments: &str) -> Result<()> {
+        self.spawn(folder, &format!("start {arguments}"))
+    }
+
+    fn spawn(&mut self, folder: &Path, arguments: &str) -> Result<()> {
         let mut command = Verb::command()?.into_std();
-        command.arg("start").args(arguments.split_whitespace()).current_dir(folder);
+        command.args(arguments.split_whitespace()).current_dir(folder);
         self.0.push(Child::start(&mut command, Path::new("/dev/null"))?);
         Ok(())
     }
@@ -132,6 +137,11 @@ pub(crate) async fn run_all(cluster: &mut Cluster, documents: &[&str]) -> Result
                 environment = format!("env SHEAF_CLUSTER={join} ");
             } else if let Some(arguments) = line.strip_prefix("sheaf start ") {
                 started.start(folder.path(), arguments)?;
+            } else if let Some(place) = line.strip_prefix("sheaf backup follow ") {
+                started.spawn(
+                    folder.path(),
+                    &format!("backup follow {place} --addr {}", cluster.addresses().join(",")),
+                )?;
             } else if line.starts_with("sheaf ") {
                 let code =
                     line.split_once("# exits with ").and_then(|(_, code)| code.parse::<i32>().ok()).or(DONE);

@@ -57,7 +57,11 @@ async fn every_command_has_help_with_examples_that_run() -> Result<()> {
     let commands = commands().await?;
     for (command, class) in classes::classify(&commands)? {
         let cluster =
-            if ["keyspace", "lock"].contains(&command.path[0].as_str()) { &shared } else { &cluster };
+            if command.path.iter().any(|word| ["keyspace", "lock", "follow"].contains(&word.as_str())) {
+                &shared
+            } else {
+                &cluster
+            };
         let examples = command.examples();
         ensure!(!examples.is_empty(), "{:?} has no example: {}", command.path, command.help);
         for example in examples {

@@ -53,11 +53,17 @@ async fn the_tour_runs_measures_splits_and_moves() -> Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn grpcurl_works_with_the_certificate_of_an_operator() -> Result<()> {
     let cluster = Cluster::start(Options { stores: 1, has_tls: true, ..Options::default() }).await?;
-    let lines =
-        block("tour.md", "Split and move by RPC")?.replace("127.0.0.1:20161", &cluster.addresses()[0]);
-    let lines = lines.replace("-plaintext", "-cacert ca.crt -cert tls.crt -key tls.key");
+    let calls = |page, heading| {
+        let lines = block(page, heading)?.replace("127.0.0.1:20161", &cluster.addresses()[0]);
+        anyhow::Ok(lines.replace("-plaintext", "-cacert ca.crt -cert tls.crt -key tls.key"))
+    };
+    let lines = calls("tour.md", "Split and move by RPC")?;
     let list_and_split: Vec<_> = lines.lines().take(2).collect();
     shell(&cluster.certs("operator"), &list_and_split.join("\n"))?;
     assert_eq!(cluster.regions().await?.len(), 2);
+
+    cluster.sheaf("feed create users --prefix user/ --yes", 0).await?;
+    let watch = calls("watch.md", "From a program")?;
+    shell(&cluster.certs("operator"), &format!("grep -m 2 resolved < <({watch})"))?;
     Ok(())
 }

@@ -121,12 +121,12 @@ impl Kubernetes {
             "kubectl create namespace strict; kubectl label namespace strict pod-security.kubernetes.io/warn=restricted",
         )?;
         let judge = |edit: &str| {
-            let manifests = "sheaf generate kubernetes --namespace strict --name no --stores 200 --keys txn --disk 1.5TiB";
+            let manifests = "sheaf generate kubernetes --namespace strict --name no --stores 200 --keys txn --disk 1.5TiB --continuous-backup";
             shell(self.folder(), &format!("{manifests} | sed '{edit}' | kubectl apply --dry-run=server -f -"))
         };
         let judged = judge("")?;
-        ensure!(judged.matches("created").count() == 6 && !judged.contains("PodSecurity"), "{judged}");
-        ensure!(judge("/runAsNonRoot/d")?.matches("PodSecurity").count() == 3);
+        ensure!(judged.matches("created").count() == 7 && !judged.contains("PodSecurity"), "{judged}");
+        ensure!(judge("/runAsNonRoot/d")?.matches("PodSecurity").count() == 4);
         ensure!(judge("s/minReadySeconds/minReady/").is_err());
         // A StatefulSet with the default strategy takes the manifests, too.
         let manifests = "sheaf generate kubernetes --namespace strict --name old";

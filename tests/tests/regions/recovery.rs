@@ -23,6 +23,10 @@ async fn one_store_recovers_a_thousand_regions() -> Result<()> {
     cluster.whole(3).await?;
     let keys: Vec<String> = (0..1_000).map(|number| format!("key-{number:04}")).collect();
     cluster.split_at(&keys[1..]).await?;
+    cluster.sheaf("feed create some --prefix key-05 --yes", 0).await?;
+    let mut watch = cluster.client().await?.watch(client::KeyRange::with_prefix(b"key-05"), None);
+    let cursor = watch.next().await?.cursor;
+    drop(watch);
     let folder = tempfile::tempdir()?;
     let file = folder.path().join("plan.json").display().to_string();
     let (plan, apply) = (format!("recover plan --out {file}"), format!("recover apply {file} --yes"));
@@ -56,6 +60,11 @@ async fn one_store_recovers_a_thousand_regions() -> Result<()> {
     cluster.sheaf("recover verify", 0).await?;
     println!("1,000 regions are recovered after {:.1?}", began.elapsed());
     let client = cluster.client().await?;
+    let resumed = client.watch(client::KeyRange::with_prefix(b"key-05"), Some(cursor)).next().await;
+    ensure!(
+        matches!(resumed, Err(client::WatchError::FellBehind(_))),
+        "history may have gone back: {resumed:?}"
+    );
     for key in &keys {
         ensure!(client.get(key.clone()).await?.is_some_and(|value| value == "before"), "{key} is lost");
     }

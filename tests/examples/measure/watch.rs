@@ -1,0 +1,125 @@
+//! The cost of a feed to puts, the delay of a watch, and the lag of a continuous backup.
+
+use std::{
+    process::Stdio,
+    time::{Duration, Instant, SystemTime},
+};
+
+use anyhow::{Context, Result, ensure};
+use client::{Edit, KeyRange};
+use tests::{Cluster, Verb, eventually};
+use tokio::time::{interval, sleep};
+
+use crate::{
+    figures::{Figures, Summary},
+    systems::number,
+    testbed::spell,
+};
+
+const KEY_COUNT: u32 = 20_000;
+
+#[derive(clap::Args)]
+pub(crate) struct Options {
+    #[arg(long, default_value_t = 1)]
+    regions: u32,
+    /// Number of turns without a feed, with one, and with a continuous backup.
+    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]
+    turns: u32,
+}
+
+pub(crate) async fn measure(options: &Options, summary: &mut Summary) -> Result<()> {
+    let cluster = Cluster::start(tests::Options::default()).await?;
+    let key = |part| spell(u128::from(part) * u128::from(KEY_COUNT) / u128::from(options.regions));
+    if options.regions > 1 {
+        cluster.client().await?.split((1..options.regions).map(key)).await?;
+    }
+    cluster.whole(3).await?;
+    let (mut ratios, mut lag) = ([Vec::new(), Vec::new()], Duration::ZERO);
+    put_rate(&cluster).await?;
+    for _ in 0..options.turns {
+        let plain = put_rate(&cluster).await?;
+        cluster.sheaf("feed create backup --yes", 0).await?;
+        ratios[0].push(put_rate(&cluster).await? / plain);
+        ratios[1].push(followed_put_rate(&cluster, &mut lag).await? / plain);
+        cluster.sheaf("feed drop backup --yes", 0).await?;
+        eventually("the journals to go", Duration::from_mins(1), async || {
+            Ok(ensure!(cluster.metrics(0, ["sheaf_journal_bytes"]).await?[0] < 1.0))
+        })
+        .await?;
+    }
+    for (name, ratios) in ["in a feed", "with `backup follow`"].into_iter().zip(ratios) {
+        let ratios = Vec::from_iter(ratios.iter().map(|ratio| format!("{ratio:.2}")));
+        summary.add(format!("puts {name} ÷ plain puts"), ratios.join(", "));
+    }
+    summary.add("the most that a disaster would lose", format!("{:.1} s", lag.as_secs_f64()));
+    cluster.sheaf("feed create all --yes", 0).await?;
+    summary.add("from sending a put to its change, at 100 a second", delays(&cluster).await?);
+    Ok(())
+}
+
+async fn put_rate(cluster: &Cluster) -> Result<f64> {
+    let line = format!("bench put --keys {KEY_COUNT} --concurrency 512 --warmup 1s --duration 4s --quiet");
+    Ok(number(&cluster.json(&line, 0).await?, "/ops/put/per_second"))
+}
+
+/// Raises `lag` to the highest age of the last restorable time, under the load and until the next save after it.
+async fn followed_put_rate(cluster: &Cluster, lag: &mut Duration) -> Result<f64> {
+    let folder = tempfile::tempdir()?;
+    let (vault, mut command) = (folder.path().join("vault").display().to_string(), Verb::command()?);
+    command.args(["backup", "follow", &vault, "--addr", &cluster.addresses().join(",")]);
+    let _follower = command.stdout(Stdio::null()).kill_on_drop(true).spawn()?;
+    let saved = async || {
+        let list: serde_json::Value =
+            serde_json::from_str(&Verb::run(&["backup", "list", &vault, "-o", "json"]).await?.output)?;
+        let time: jiff::Timestamp =
+            list["restorable"][0]["to"].as_str().context("nothing is saved")?.parse()?;
+        anyhow::Ok(SystemTime::from(time))
+    };
+    eventually("the first changes", Duration::from_mins(1), async || saved().await.map(drop)).await?;
+    let (end, mut last) = (SystemTime::now() + Duration::from_secs(5), saved().await?);
+    let sample = async {
+        while last < end {
+            sleep(Duration::from_secs(1)).await;
+            let next = saved().await?;
+            // The repository may have stayed at the older time until just now.
+            (*lag, last) = (last.elapsed().unwrap_or_default().max(*lag), next);
+        }
+        Ok(())
+    };
+    Ok(tokio::try_join!(put_rate(cluster), sample)?.0)
+}
+
+async fn delays(cluster: &Cluster) -> Result<Figures> {
+    const COUNT: u64 = 1_200;
+    let (client, began, mut figures) = (cluster.client().await?, Instant::now(), Figures::default());
+    let mut watch = client.watch(KeyRange::ALL, None);
+    client.checksum(KeyRange::ALL).await?;
+    watch.next().await?;
+    let write = async {
+        let (mut ticks, mut random) = (interval(Duration::from_millis(10)), types::Random::new(1));
+        for _ in 0..COUNT {
+            ticks.tick().await;
+            client
+                .put(
+                    spell(u128::from(random.draw()) % u128::from(KEY_COUNT)),
+                    began.elapsed().as_micros().to_string(),
+                )
+                .await?;
+        }
+        anyhow::Ok(())
+    };
+    let read = async {
+        while figures.0.count() < COUNT {
+            for change in watch.next().await?.changes {
+                if let Edit::Put { value, .. } = change.edit {
+                    figures
+                        .0
+                        .record((began + Duration::from_micros(str::from_utf8(&value)?.parse()?)).elapsed());
+                }
+            }
+        }
+        Ok(())
+    };
+    tokio::try_join!(write, read)?;
+    Ok(figures)
+}

@@ -1,0 +1,193 @@
+//! A bank and raw writes under faults, with a watcher and a continuous backup. Then a mistake, a disaster, and a restore.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use client::{Client, KeyMode, KeyspacePart, TxnOptions, TxnResult};
+use script::by_tier;
+
+use super::*;
+use crate::watches::Mirror;
+
+const ACCOUNT_COUNT: u64 = 20;
+const BALANCE: i64 = 100;
+
+fn account(number: u64) -> String {
+    format!("account-{:02}", number % ACCOUNT_COUNT)
+}
+
+/// The keys of consecutive writes lie in different regions.
+fn raw_key(number: u64) -> String {
+    format!("raw-{}-{number}", number % 10)
+}
+
+fn amount(value: &[u8]) -> i64 {
+    String::from_utf8_lossy(value).parse().expect("an account has a number")
+}
+
+async fn transfer(bank: &Client, seed: u64) -> Result<()> {
+    let mut random = types::Random::new(seed);
+    loop {
+        let first = random.draw() % ACCOUNT_COUNT;
+        let moved = bank.transact(TxnOptions::default(), async |txn| -> TxnResult<()> {
+            for (key, change) in [(account(first), -7), (account(first + 9), 7)] {
+                let balance = amount(&txn.get(key.clone()).await?.unwrap_or_default());
+                txn.put(key, (balance + change).to_string());
+            }
+            Ok(())
+        });
+        // Whatever a fault makes of it, the sum stays.
+        drop(Box::pin(moved).await);
+        tokio::time::sleep(Duration::from_millis(by_tier(30, 1))).await;
+    }
+}
+
+async fn write_raw(raw: &Client, acknowledged: &AtomicU64) -> Result<()> {
+    loop {
+        let number = acknowledged.load(Ordering::Relaxed);
+        if raw.put(raw_key(number), value(number, 200)).await.is_ok() {
+            acknowledged.store(number + 1, Ordering::Relaxed);
+        }
+        tokio::time::sleep(Duration::from_millis(by_tier(10, 1))).await;
+    }
+}
+
+async fn cause_faults(cluster: &mut Cluster, round: usize, parts: [(&Client, &str); 2]) -> Result<()> {
+    for (at, (client, key)) in parts.into_iter().enumerate() {
+        let victim = (2 * round + at) % 3;
+        eventually("a split", TIMEOUT, async || {
+            Ok(ensure!(client.split([key.to_owned()]).await?.finished_percent == 100))
+        })
+        .await?;
+        cluster.kill(victim)?;
+        eventually("a read without the store", TIMEOUT, async || {
+            Ok(client.get(key.to_owned()).await.map(drop)?)
+        })
+        .await?;
+        cluster.spawn(victim)?;
+        eventually("a move and a merge", TIMEOUT, async || {
+            let [left, right] =
+                [client.find_region("a").await?.id.0, client.find_region(key.to_owned()).await?.id.0];
+            if left != right {
+                let stores = [0, 1, 2].map(|step| (victim as u64 + step + 1) % 4 + 1);
+                for region_id in [right, left] {
+                    cluster.ended(cluster.move_peers(region_id, &stores).await?).await?;
+                }
+                cluster.sheaf(&format!("region merge {left} --yes"), 0).await?;
+            }
+            Ok(())
+        })
+        .await?;
+    }
+    Ok(())
+}
+
+/// Waits until `backup list` shows one span.
+async fn await_saved(place: &str) -> Result<()> {
+    eventually("the changes to be saved", TIMEOUT, async || {
+        let list = Verb::run(&Vec::from_iter(format!("backup list {place} -o json").split(' '))).await?;
+        let list: serde_json::Value = serde_json::from_str(&list.output)?;
+        ensure!(tests::items(&list["restorable"]).len() == 1, "{list}");
+        Ok(())
+    })
+    .await
+}
+
+/// Returns a time after all acknowledged writes, and before all later range deletions. It comes from the cluster's timestamps,
+/// which are ahead of the clock for some seconds after a failover.
+async fn cluster_time(bank: &Client) -> Result<String> {
+    let now = async || anyhow::Ok(bank.begin_transaction(TxnOptions::default()).await?.start_ts().time().0);
+    let millis = now().await? + 1;
+    eventually("that time", TIMEOUT, async || Ok(ensure!(now().await? >= millis))).await?;
+    Ok(jiff::Timestamp::from_millisecond(millis.try_into()?)?.to_string())
+}
+
+async fn clients(cluster: &Cluster) -> Result<[Client; 2]> {
+    let client = cluster.client().await?;
+    Ok([client.in_keyspace(KeyspacePart::raw(1))?, client.in_keyspace(KeyspacePart::txn(1))?])
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_watcher_keeps_up_and_the_moment_before_a_mistake_outlives_all_stores() -> Result<()> {
+    let options = |stores| Options { stores, keys: KeyMode::Keyspaces, ..Options::default() };
+    let (mut cluster, vault) = (Cluster::start(options(4)).await?, tempfile::tempdir()?);
+    cluster.set_balancing(false).await?;
+    let key_file = vault.path().join("key").display().to_string();
+    alone(&format!("backup keygen {key_file}"), 0).await?;
+    let (place, variables) =
+        (format!("{}/prod --key-file {key_file}", vault.path().display()), cluster_variable(&cluster));
+    let follow = || spawn(&format!("backup follow {place}"), &variables);
+    let mut follower = follow()?;
+    await_saved(&place).await?;
+    cluster.sheaf("keyspace create shop --yes", 0).await?;
+    let ([raw, bank], acknowledged) = (clients(&cluster).await?, AtomicU64::new(0));
+    let mut mirrors = [Mirror::begin(&raw).await?, Mirror::begin(&bank).await?];
+    bank.batch_put((0..ACCOUNT_COUNT).map(|number| (account(number), BALANCE.to_string()))).await?;
+
+    let mut before_mistake = (0, String::new());
+    for round in 0..by_tier(1, 10) {
+        let [of_raw, of_bank] = &mut mirrors;
+        let load = async {
+            tokio::try_join!(
+                transfer(&bank, 1),
+                transfer(&bank, 2),
+                write_raw(&raw, &acknowledged),
+                of_raw.follow("end"),
+                of_bank.follow("end")
+            )
+        };
+        let faults = async {
+            cause_faults(&mut cluster, round, [(&raw, "raw-5"), (&bank, "account-10")]).await?;
+            follower.kill().await?;
+            follower = follow()?;
+            anyhow::Ok((acknowledged.load(Ordering::Relaxed), cluster_time(&bank).await?))
+        };
+        before_mistake = tokio::select! { Err(error) = Box::pin(load) => return Err(error), moment = Box::pin(faults) => moment? };
+    }
+    // A write that was cut off above may still be under way.
+    let last = acknowledged.load(Ordering::Relaxed);
+    raw.put(raw_key(last), value(last, 200)).await?;
+    mirrors[0].check("end").await?;
+    raw.delete_range(KeyRange::with_prefix(b"raw-")).await?;
+    mirrors[0].check("after").await?;
+    mirrors[1].check("end").await?;
+    // A command that stops saves all changes up to then.
+    follower.kill().await?;
+    cluster.sheaf(&format!("backup follow {place} --exit-after 2s"), 0).await?;
+    ensure!(cluster.metrics(0, ["sheaf_backup_lag_seconds"]).await?[0] > 0.0);
+    drop(cluster);
+
+    let ((count, time), cluster) = (before_mistake, Cluster::start(options(1)).await?);
+    alone(&format!("backup prune {place} --keep-last 1 --yes"), 0).await?;
+    alone(&format!("backup verify {place}"), 0).await?;
+    ensure!(
+        cluster
+            .sheaf(&format!("backup restore {place} --at -1d --yes"), 4)
+            .await?
+            .error
+            .contains("Any time from")
+    );
+    ensure!(
+        cluster.sheaf(&format!("backup restore {place} --dry-run"), 0).await?.error.contains("later changes")
+    );
+    cluster.sheaf(&format!("backup restore {place} --at {time} --dry-run"), 0).await?;
+    cluster.sheaf(&format!("backup restore {place} --at {time} --yes"), 0).await?;
+    let [raw, bank] = clients(&cluster).await?;
+    let balances =
+        Vec::from_iter(bank.scan(KeyRange::ALL, 100).await?.iter().map(|(_, value)| amount(value)));
+    ensure!(
+        balances.iter().sum::<i64>() == BALANCE * ACCOUNT_COUNT.cast_signed()
+            && balances.iter().any(|it| *it != BALANCE),
+        "{balances:?}"
+    );
+    let pairs = std::collections::BTreeMap::from_iter(raw.scan(KeyRange::ALL, u32::MAX).await?);
+    ensure!(
+        count > 0
+            && (0..count)
+                .all(|it| pairs.get(raw_key(it).as_bytes()).is_some_and(|found| *found == value(it, 200)))
+    );
+    cluster
+        .sheaf(&format!("backup restore {place} --at latest --keyspace shop --kind raw --replace --yes"), 0)
+        .await?;
+    assert_eq!(raw.checksum(KeyRange::ALL).await?.total_pairs, 2);
+    Ok(())
+}
