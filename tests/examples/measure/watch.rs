@@ -43,7 +43,8 @@ pub(crate) async fn measure(options: &Options, summary: &mut Summary) -> Result<
         ratios[1].push(followed_put_rate(&cluster, &mut lag).await? / plain);
         cluster.sheaf("feed drop backup --yes", 0).await?;
         eventually("the journals to go", Duration::from_mins(1), async || {
-            Ok(ensure!(cluster.metrics(0, ["sheaf_journal_bytes"]).await?[0] < 1.0))
+            ensure!(cluster.metrics(0, ["sheaf_journal_bytes"]).await?[0] < 1.0);
+            Ok(())
         })
         .await?;
     }
