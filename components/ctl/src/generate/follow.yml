@@ -19,7 +19,7 @@ spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
       containers:
-        - name: backup
+        - name: follow
           image: "<image>"
           command:
             - sh
