@@ -9,6 +9,7 @@ use script::by_tier;
 use serde_json::Value;
 use tests::{Cluster, Options, eventually, noise};
 use tokio::time::timeout;
+use tonic::transport::Endpoint;
 
 const TIMEOUT: Duration = Duration::from_secs(120);
 
@@ -149,7 +150,10 @@ async fn consumers_that_read_nothing_hold_up_no_write_and_no_other_watch() -> Re
     cluster.sheaf("feed create all --yes", 0).await?;
     let client = cluster.client().await?;
     let (mut mirror, mut streams) = (Mirror::begin(&client).await?, Vec::new());
-    let (mut changes, request) = (ChangesClient::new(cluster.channel(0).await?), WatchRequest::default);
+    // They come from another host, because they may use up its share of the memory for answers.
+    let endpoint = Endpoint::new(format!("http://{}", cluster.addresses()[0]))?
+        .local_address(Some([127, 0, 0, 9].into()));
+    let (mut changes, request) = (ChangesClient::new(endpoint.connect().await?), WatchRequest::default);
     let refusal = loop {
         match changes.watch(request()).await {
             Ok(stream) => streams.push(stream),
@@ -157,7 +161,7 @@ async fn consumers_that_read_nothing_hold_up_no_write_and_no_other_watch() -> Re
         }
         ensure!(streams.len() <= 256, "there is no limit");
         if streams.len() % 64 == 0 {
-            changes = ChangesClient::new(cluster.channel(0).await?);
+            changes = ChangesClient::new(endpoint.connect().await?);
         }
     };
     ensure!(refusal.message().contains("256 of one caller"), "{refusal}");
