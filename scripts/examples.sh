@@ -22,6 +22,8 @@ blocks python watch >cache.py
 cp "$root/proto/changes.proto" .
 blocks text watch | grep '^python ' | sh -e
 ruff check --quiet --isolated example.py cache.py
+# The stub that protoc writes does not pass the strict check.
+printf '[mypy]\n[mypy-changes_pb2]\ndisallow_any_generics = False\n' >mypy.ini
 mypy --strict --no-error-summary --follow-imports silent --untyped-calls-exclude changes_pb2_grpc example.py cache.py
 
 blocks go >go/main.go
