@@ -55,7 +55,8 @@ async fn cause_faults(cluster: &mut Cluster, round: usize, parts: [(&Client, &st
     for (at, (client, key)) in parts.into_iter().enumerate() {
         let victim = (2 * round + at) % 3;
         eventually("a split", TIMEOUT, async || {
-            Ok(ensure!(client.split([key.to_owned()]).await?.finished_percent == 100))
+            ensure!(client.split([key.to_owned()]).await?.finished_percent == 100);
+            Ok(())
         })
         .await?;
         cluster.kill(victim)?;
@@ -97,7 +98,11 @@ async fn await_saved(place: &str) -> Result<()> {
 async fn cluster_time(bank: &Client) -> Result<String> {
     let now = async || anyhow::Ok(bank.begin_transaction(TxnOptions::default()).await?.start_ts().time().0);
     let millis = now().await? + 1;
-    eventually("that time", TIMEOUT, async || Ok(ensure!(now().await? >= millis))).await?;
+    eventually("that time", TIMEOUT, async || {
+        ensure!(now().await? >= millis);
+        Ok(())
+    })
+    .await?;
     Ok(jiff::Timestamp::from_millisecond(millis.try_into()?)?.to_string())
 }
 
@@ -156,7 +161,11 @@ async fn a_watcher_keeps_up_and_the_moment_before_a_mistake_outlives_all_stores(
     ensure!(cluster.metrics(0, ["sheaf_backup_lag_seconds"]).await?[0] > 0.0);
     drop(cluster);
 
-    let ((count, time), cluster) = (before_mistake, Cluster::start(options(1)).await?);
+    Box::pin(check_restores(&Cluster::start(options(1)).await?, &place, before_mistake)).await
+}
+
+/// Restores a time at which `count` raw writes were acknowledged, and then the latest one.
+async fn check_restores(cluster: &Cluster, place: &str, (count, time): (u64, String)) -> Result<()> {
     alone(&format!("backup prune {place} --keep-last 1 --yes"), 0).await?;
     alone(&format!("backup verify {place}"), 0).await?;
     ensure!(
@@ -171,7 +180,7 @@ async fn a_watcher_keeps_up_and_the_moment_before_a_mistake_outlives_all_stores(
     );
     cluster.sheaf(&format!("backup restore {place} --at {time} --dry-run"), 0).await?;
     cluster.sheaf(&format!("backup restore {place} --at {time} --yes"), 0).await?;
-    let [raw, bank] = clients(&cluster).await?;
+    let [raw, bank] = clients(cluster).await?;
     let balances =
         Vec::from_iter(bank.scan(KeyRange::ALL, 100).await?.iter().map(|(_, value)| amount(value)));
     ensure!(

@@ -96,13 +96,15 @@ async fn a_bucket_takes_every_verb_and_no_secret_leaves_the_command() -> Result<
 
     let follower = server.spawn(&source, "follow", SECRET)?;
     eventually("a time to restore", TIMEOUT, async || {
-        Ok(ensure!(server.run(&source, "list", 0).await?.output.contains("Any time from")))
+        ensure!(server.run(&source, "list", 0).await?.output.contains("Any time from"));
+        Ok(())
     })
     .await?;
     source.client().await?.put("late", "in no backup").await?;
     eventually("the change to be restored", TIMEOUT, async || {
         server.run(&target, "restore --at latest --prefix late --yes", 0).await?;
-        Ok(ensure!(sum(&target).await? == sum(&source).await?))
+        ensure!(sum(&target).await? == sum(&source).await?);
+        Ok(())
     })
     .await?;
     drop(follower);
