@@ -55,7 +55,7 @@ test:                         ## the tests that need no other servers or clients
 	@scripts/steps.sh setup lint compile unit mixed processes
 
 test-full:                    ## the same at full size on the optimised binary, and the long searches
-	@TEST_TIER=full scripts/steps.sh setup lint compile build unit mixed processes s3 console deployments ext4 upgrade clients seeds scale stores model mutants fuzz bench-counts
+	@TEST_TIER=full PASSED=$(TARGET)/passed scripts/steps.sh setup lint compile build unit mixed processes s3 console deployments ext4 upgrade clients seeds scale stores model mutants fuzz bench-counts
 
 scale:                        ## placement with 100 simulated stores: 200,000 regions, and a terabyte on each
 	SCALE=1 cargo test --quiet --release -p placement --lib scale:: -- --nocapture
