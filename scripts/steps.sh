@@ -44,7 +44,8 @@ for step in "$@"; do
     if [ "$status" -ne 0 ]; then
         times[-1]+="  FAILED"
         exit "$status"
-    fi    # After an edit during the run, nobody knows which source the step has tested.
+    fi
+    # After an edit during the run, nobody knows which source the step has tested.
     if [ -n "$note" ] && [ "$(source_hash)" = "$hash" ]; then
         echo "${times[-1]}" >"$note"
     fi
