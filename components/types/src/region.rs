@@ -98,17 +98,19 @@ impl RegionSize {
     /// The automatic split limit of a small cluster. Larger ones have the same number of bytes for each key.
     pub const AUTO_MIN: RegionSize = RegionSize { size_bytes: 96 << 20, key_count: 1_000_000 };
 
-    /// The largest automatic split limit. Such a region moves or is repaired in about a minute.
-    pub const AUTO_BYTES_MAX: u64 = 2 << 30;
+    /// The largest automatic split limit. A split leaves two halves, so the average region then has about 2 GiB, which move
+    /// in about a minute.
+    pub const AUTO_BYTES_MAX: u64 = 3 << 30;
 
     /// The least number of full regions into which the automatic limit divides a store's data.
     const AUTO_REGIONS_PER_STORE: u64 = 128;
 
-    /// Returns the automatic split limit for stores with this much data, without its lower bound. It is a power of two, and so
-    /// changes rarely.
+    /// Returns the automatic split limit for stores with this much data, without its lower bound. Below the maximum it is a power
+    /// of two, and so changes rarely.
     #[must_use]
     pub fn auto_bytes(store_bytes: u64) -> u64 {
-        1 << (store_bytes / RegionSize::AUTO_REGIONS_PER_STORE).clamp(1, RegionSize::AUTO_BYTES_MAX).ilog2()
+        let share_bytes = (store_bytes / RegionSize::AUTO_REGIONS_PER_STORE).max(1);
+        RegionSize::AUTO_BYTES_MAX.min(1 << share_bytes.ilog2())
     }
 
     /// Returns the automatic limit on keys that goes with a limit on bytes.

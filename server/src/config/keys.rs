@@ -237,7 +237,7 @@ pub(crate) const KEYS: &[Key] = &[
         name: "region_split_size",
         default: AUTO,
         range: "0B to 1024GiB, or bounds such as 96MiB..512MiB",
-        doc: "A larger region is split; 0B: never. With bounds the size follows the amount of data, and `auto` is 96MiB..2GiB. Use the same value on all stores, because that of the region's leader counts.",
+        doc: "A larger region is split; 0B: never. With bounds the size follows the amount of data, and `auto` is 96MiB..3GiB. Use the same value on all stores, because that of the region's leader counts.",
         set: |settings, text| {
             (settings.store.region_split_bytes, settings.store.region_split_bytes_max) = split_bounds(text)?;
             Ok(())

@@ -103,7 +103,7 @@ mod tests {
         assert_eq!(split_bounds("0B"), Ok((0, 0)));
         assert_eq!(split_bounds("1.5MiB .. 2GiB"), Ok((3 << 19, 2 << 30)));
         for (text, bound) in
-            [("0B..1GiB", "lower"), ("..1GiB", "lower"), ("2MiB..1MiB", "upper"), ("1GiB..3GiB", "upper")]
+            [("0B..1GiB", "lower"), ("..1GiB", "lower"), ("2MiB..1MiB", "upper"), ("1GiB..4GiB", "upper")]
         {
             assert!(split_bounds(text).is_err_and(|reason| reason.contains(bound)), "{text}");
         }

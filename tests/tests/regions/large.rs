@@ -1,4 +1,4 @@
-//! Regions that grow with the data, and every operation on a large one: 2 GiB in the full tier.
+//! Regions that grow with the data, and every operation on a large one: 3 GiB in the full tier.
 
 use std::{ops::Range, time::Duration};
 
@@ -119,11 +119,11 @@ async fn await_three_equal_replicas(cluster: &Cluster) -> Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_large_region_is_moved_split_merged_repaired_and_restored_under_writes() -> Result<()> {
     let mut options = Options { has_wires: by_tier(true, false), ..Options::with_little_memory() };
-    options.configuration += "region_split_size = '3GiB'\nlog_lag_entries_max = 1000\nlog_kept_entries = 0\n";
+    options.configuration += "region_split_size = '4GiB'\nlog_lag_entries_max = 1000\nlog_kept_entries = 0\n";
     let mut cluster = Cluster::start(options.clone()).await?;
     cluster.settle(3).await?;
     let (client, data) = (cluster.client().await?, KeyRange::with_prefix(b"data/"));
-    fill(&client, 0..by_tier(64, 2_048)).await?;
+    fill(&client, 0..by_tier(64, 3_072)).await?;
     let (checksum, load) = (client.checksum(data.clone()).await?, Load::start(client.clone(), 1, 8));
     let flags =
         format!("--keys 1k --value-size 4096 --rate {} --duration 1h --errors-max 100%", by_tier(50, 1_000));

@@ -443,25 +443,25 @@ fn the_region_size_follows_the_data_and_its_changes_split_nothing() {
         sizes.push(fleet.split_bytes() >> 20);
     }
     sizes.dedup();
-    assert_eq!(sizes, [96, 128, 256, 512, 1_024, 2_048]);
+    assert_eq!(sizes, [96, 128, 256, 512, 1_024, 2_048, 3_072]);
     let count = 3 * fleet.starts.len() as u64 / store_count;
     println!("a store with 1 TB has {count} regions");
-    // A region has between half of the limit and all of it.
-    assert!((466..750).contains(&count), "{count}");
+    assert!((400..600).contains(&count), "{count}");
 
     fleet.join(store_count / 5);
     fleet.come_to_rest("a fifth more stores", QUIET_SECONDS);
-    assert_eq!((fleet.split_bytes() >> 20, fleet.resize(100)), (2_048, 0));
+    assert_eq!((fleet.split_bytes() >> 20, fleet.resize(100)), (3_072, 0));
 
     fleet.resize(5);
     fleet.come_to_rest("the deletion of 95 % of the data", QUIET_SECONDS);
-    assert_eq!((fleet.split_bytes() >> 20, fleet.resize(100)), (256, 0));
+    // The largest regions have about 150 MiB, and must be able to double.
+    assert_eq!((fleet.split_bytes() >> 20, fleet.resize(100)), (512, 0));
 }
 
 #[test]
 fn an_upgrade_raises_the_region_size_and_changes_no_region() {
     let is_large = std::env::var_os("SCALE").is_some();
-    let (region_count, mebibytes) = if is_large { (25_000, 2_048) } else { (1_000, 256) };
+    let (region_count, mebibytes) = if is_large { (25_000, 3_072) } else { (1_000, 256) };
     let mut fleet = Fleet::new(5, region_count);
     assert_eq!(fleet.split_bytes() >> 20, 96);
     fleet.upgrade();
