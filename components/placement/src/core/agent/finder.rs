@@ -1,7 +1,7 @@
 //! The placement leader, as far as this store knows: where it is, whether it is silent, and which stores may speak for it.
 //!
 //! Only a store that was asked may answer, and, unasked, only one that can be the placement leader. Of two placement
-//! leaders the one of the later term counts. So one faulty store cannot pose as placement.
+//! leaders the one of the later term counts. A store that is asked for the leader can still lie (`SECURITY.md`).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,7 +22,7 @@ pub(super) struct Finder {
     /// Selects the next store to ask while the leader is unknown.
     turn: usize,
     /// The newest requests, each with a store to which it was sent.
-    asked: BTreeSet<(u64, StoreId)>,
+    asked: BTreeMap<(u64, StoreId), AskedAs>,
     /// The store to which the last request to the placement leader went.
     last_target: Option<StoreId>,
     /// Stores that have answered, and not failed to since.
@@ -36,6 +36,13 @@ pub(super) struct Finder {
     term: Term,
     /// The time at which the placement leader of that term was last heard.
     heard_at: Instant,
+}
+
+/// The role in which a store may answer a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum AskedAs {
+    PlacementLeader,
+    RegionLeader,
 }
 
 impl Finder {
@@ -84,15 +91,15 @@ impl Finder {
     }
 
     /// Notes that a request was sent. Request ids ascend, so the oldest ones are forgotten first.
-    pub(super) fn on_sent(&mut self, request_id: u64, to: StoreId) {
-        self.asked.insert((request_id, to));
+    pub(super) fn on_sent(&mut self, request_id: u64, to: StoreId, role: AskedAs) {
+        self.asked.insert((request_id, to), role);
         if self.asked.len() > CALLS_WAITING_MAX {
             self.asked.pop_first();
         }
     }
 
-    pub(super) fn was_asked(&self, request_id: u64, store_id: StoreId) -> bool {
-        self.asked.contains(&(request_id, store_id))
+    pub(super) fn asked_as(&self, request_id: u64, store_id: StoreId) -> Option<AskedAs> {
+        self.asked.get(&(request_id, store_id)).copied()
     }
 
     /// Notes that a store has answered, as the placement leader or not.

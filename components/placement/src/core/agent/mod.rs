@@ -33,7 +33,11 @@ use types::{
 };
 
 use self::{
-    finder::Finder, pending::PendingCall, reports::Reports, routes::Routes, split_state::Splits,
+    finder::{AskedAs, Finder},
+    pending::PendingCall,
+    reports::Reports,
+    routes::Routes,
+    split_state::Splits,
     traffic::Gauge,
 };
 pub(crate) use self::{split_state::SplitKeysAnswer, traffic::Requests};
@@ -222,11 +226,11 @@ impl Agent {
     /// Takes a response, or with `request_id` 0 a message that the placement leader sends unasked.
     pub(crate) fn on_response(&mut self, now: Now, from: StoreId, request_id: u64, response: Response) {
         self.now = now.monotonic;
-        let is_source = match request_id {
-            0 => self.can_placement_leader(from),
-            _ => self.finder.was_asked(request_id, from),
+        let role = match request_id {
+            0 => self.can_placement_leader(from).then_some(AskedAs::PlacementLeader),
+            _ => self.finder.asked_as(request_id, from),
         };
-        if !is_source {
+        if role.is_none() {
             tracing::debug!(store = %from, request_id, "a store that was not asked answers for placement");
             return;
         }
@@ -235,6 +239,11 @@ impl Agent {
             Response::Split(regions) => return self.on_split_answer(from, request_id, Ok(regions)),
             Response::Failed(error) if self.find_split(request_id).is_some() => {
                 return self.on_split_answer(from, request_id, Err(error));
+            }
+            Response::Failed(_) | Response::Report(_) | Response::Answer(_)
+                if role == Some(AskedAs::RegionLeader) =>
+            {
+                return;
             }
             Response::Failed(Error::NotLeader { hint }) => {
                 return self.on_not_placement_leader(from, request_id, hint);
@@ -313,7 +322,12 @@ impl Agent {
     }
 
     fn send(&mut self, to: StoreId, request_id: u64, message: Message) {
-        self.finder.on_sent(request_id, to);
+        let role = if matches!(message, Message::ToLeader(_)) {
+            AskedAs::PlacementLeader
+        } else {
+            AskedAs::RegionLeader
+        };
+        self.finder.on_sent(request_id, to, role);
         self.effects.push(Effect::Send { to, request_id, message });
     }
 

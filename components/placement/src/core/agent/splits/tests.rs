@@ -13,7 +13,7 @@ use crate::core::{
     },
     api::{
         SplitAt,
-        protocol::{Caller, Request, Response},
+        protocol::{Caller, ReportAnswer, Request, Response},
         request::{AllocateIds, LeaderAnswer, LeaderCall, LookUp},
     },
     limits::{CALL_DEADLINE, CALL_RETRY_AFTER, SPLIT_FIND_DEADLINE, SPLIT_KEYS_MAX, SPLIT_PARTS_MAX},
@@ -545,4 +545,17 @@ fn a_store_without_memory_for_more_regions_splits_none() {
     bench.request(split_at(&["g"]));
     bench.round();
     assert_eq!(bench.splits.len(), 1, "the store has memory for one more region");
+}
+
+#[test]
+fn a_store_that_is_asked_for_a_split_does_not_answer_for_placement() {
+    let mut bench = bench();
+    bench.regions.set(region(2, "b", "t", 3), Some(led_by(3)));
+    bench.request(split_at(&["g"]));
+    let (to, id, _) = splits_of(bench.round()).pop().unwrap();
+    assert_eq!(to, StoreId(3));
+    let settings = Some(types::ClusterSettings { revision: 7, ..Default::default() });
+    let answer = ReportAnswer { placement_term: Term(5), settings, ..ReportAnswer::default() };
+    bench.respond(3, id, Response::Report(Box::new(answer)));
+    assert_eq!((bench.agent.settings.revision, bench.agent.finder.leader()), (0, Some(StoreId(2))));
 }
