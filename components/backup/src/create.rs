@@ -23,7 +23,7 @@ use crate::{
     error::unless_damaged,
     limits::{CONCURRENCY, CUTS_LOST_MAX, RENEW_INTERVAL},
     repository::{
-        CUT, MANIFEST,
+        CUT, MANIFEST, OWNER,
         chunk::{self, Content},
         claim::{Claim, Holder},
         manifest::{Chunk, Range},
@@ -85,6 +85,7 @@ impl<O: Objects> Repository<O> {
         if !is_resumed {
             self.put_started(id).await?;
         }
+        self.put_json(id, OWNER, &options.origin.cluster_id).await?;
         // One timestamp gives transactions their instant, so no write has to wait.
         let kind =
             if options.origin.keys == KeyMode::Txn.name() { Guarantee::PerRegion } else { options.guarantee };
@@ -147,6 +148,12 @@ impl<O: Objects> Repository<O> {
     async fn cluster_id(&self) -> Result<Option<String>> {
         if let Some(newest) = self.newest_manifest().await? {
             return Ok(Some(newest.origin.cluster_id));
+        }
+        let listing = self.list().await?;
+        for id in listing.complete.union(&listing.unfinished) {
+            if let Some(owner) = unless_damaged(self.get_json(*id, OWNER).await)? {
+                return Ok(Some(owner));
+            }
         }
         for segment in self.segments().await? {
             if let Some(content) = unless_damaged(self.segment(segment).await)? {

@@ -15,7 +15,7 @@ use crate::{
     error::unless_damaged,
     limits::SWEEP_ATTEMPTS_MAX,
     repository::{
-        CUT, MANIFEST, STARTED,
+        CUT, MANIFEST, OWNER, STARTED,
         claim::{Claim, Holder},
         manifest::Chunk,
         name_of,
@@ -144,7 +144,8 @@ impl<O: Objects> Repository<O> {
             }
             // The manifest goes last, so that a backup that is half removed never looks unfinished. One that was written
             // since the plan stays.
-            for part in [CUT, STARTED].into_iter().chain((!pruning.dropped.contains(id)).then_some(MANIFEST))
+            for part in
+                [CUT, OWNER, STARTED].into_iter().chain((!pruning.dropped.contains(id)).then_some(MANIFEST))
             {
                 self.objects.delete(&name_of(*id, part)).await?;
             }

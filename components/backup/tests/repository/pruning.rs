@@ -83,10 +83,27 @@ fn another_cluster_is_kept_out_and_never_pushes_a_backup_out() -> Result<()> {
     all[1..].iter().for_each(flip_manifest);
     assert!(matches!(intrude(), Err(Error::OtherCluster(_))));
     flip_manifest(&all[0]);
+    assert!(matches!(intrude(), Err(Error::OtherCluster(_))));
+    // Backups of format 3 have no owner.
+    objects.0.borrow_mut().retain(|name, _| !name.ends_with("/owner"));
     intrude()?;
     all.iter().for_each(flip_manifest);
     block_on(prune(objects.clone(), KEEP_ONE))?;
     assert_eq!(ids(&objects)[..3], all);
+    Ok(())
+}
+
+#[test]
+fn another_cluster_does_not_finish_an_interrupted_first_backup() -> Result<()> {
+    let (objects, cluster, _) = three()?;
+    objects.0.borrow_mut().retain(|name, _| !name.ends_with("/manifest"));
+    let create =
+        |options| block_on(Repository::new(objects.clone()).create(&cluster, &options, &Progress::default()));
+    assert!(matches!(
+        create(CreateOptions { origin: Origin::default(), ..options() }),
+        Err(Error::OtherCluster(_))
+    ));
+    assert!(create(options())?.is_resumed);
     Ok(())
 }
 
