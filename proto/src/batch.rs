@@ -32,6 +32,8 @@ pub struct Requests {
     /// The id of each request, and its place in the message.
     places: Vec<(u64, Range<usize>)>,
     dropped: Vec<(u64, Dropped)>,
+    /// True if the message had a [checksum](crate::checksum), so that its answers need one.
+    pub has_checksum: bool,
 }
 
 /// The remains of a request that a [`crate::trim::Trimmer`] has dropped.
@@ -105,7 +107,7 @@ impl Requests {
         let mut places: Vec<_> = ids.into_iter().zip(places).collect();
         let paired = dropped.into_iter().zip(places.extract_if(.., |(_, place)| place.start == 0));
         let dropped = paired.map(|(dropped, (id, _))| (id, dropped)).collect();
-        Ok(Requests { message, places, dropped })
+        Ok(Requests { message, places, dropped, has_checksum: false })
     }
 
     #[must_use]

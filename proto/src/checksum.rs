@@ -13,7 +13,7 @@ const KEY_LOW: u8 = 0xf9;
 const KEY_HIGH: u8 = 0x7f;
 const KEY: [u8; 2] = [KEY_LOW, KEY_HIGH];
 
-const FIELD_BYTES: usize = KEY.len() + size_of::<u64>();
+pub const FIELD_BYTES: usize = KEY.len() + size_of::<u64>();
 
 /// Generated clients make their codecs without arguments, so the choice belongs to the process.
 static IS_SENT: AtomicBool = AtomicBool::new(false);

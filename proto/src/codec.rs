@@ -146,6 +146,8 @@ impl Decoder for SizedDecoder<Requests> {
     fn decode(&mut self, buffer: &mut DecodeBuf<'_>) -> Result<Option<Requests>, Status> {
         self.0.take(buffer)?;
         let parsed = Requests::parse(buffer.copy_to_bytes(buffer.remaining()));
-        parsed.map(Some).map_err(|error| Status::invalid_argument(error.to_string()))
+        let mut requests = parsed.map_err(|error| Status::invalid_argument(error.to_string()))?;
+        requests.has_checksum = self.0.are_sent();
+        Ok(Some(requests))
     }
 }

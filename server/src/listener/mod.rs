@@ -34,7 +34,7 @@ use tokio::{
 pub(crate) use self::{
     answers::Admitted,
     memory::{ConnectionMemory, HeldBytes, PendingRequests},
-    unbuffered::Unbuffered,
+    unbuffered::{Encoded, Unbuffered},
 };
 use self::{answers::Unread, first_bytes::FirstBytes, guard::Guard};
 use crate::{

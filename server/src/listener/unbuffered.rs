@@ -15,19 +15,22 @@ use futures::{
 use http::HeaderMap;
 use http_body::Frame;
 use parking_lot::Mutex;
-use prost::Message;
+use proto::checksum;
 use tonic::{Response, Status};
 
 /// The body that replaces tonic's. It travels among the extensions of its response.
 #[derive(Clone)]
 pub(crate) struct Unbuffered(Arc<Mutex<Body>>);
 
+/// A message as it is on the wire.
+pub(crate) struct Encoded(Bytes);
+
 /// `None` after the trailers.
-struct Frames<M>(Option<BoxStream<'static, Result<M, Status>>>);
+struct Frames(Option<BoxStream<'static, Result<Encoded, Status>>>);
 
 impl Unbuffered {
-    pub(crate) fn response<M: Message + 'static>(
-        answers: BoxStream<'static, Result<M, Status>>,
+    pub(crate) fn response<M>(
+        answers: BoxStream<'static, Result<Encoded, Status>>,
     ) -> Response<Empty<Result<M, Status>>> {
         let mut response = Response::new(empty());
         response.extensions_mut().insert(Unbuffered(Arc::new(Mutex::new(Body::new(Frames(Some(answers)))))));
@@ -41,7 +44,33 @@ impl Unbuffered {
     }
 }
 
-impl<M: Message> HttpBody for Frames<M> {
+impl Encoded {
+    /// Makes a message of the bytes that `append` adds to a buffer.
+    pub(crate) fn new(has_checksum: bool, append: impl FnOnce(&mut Vec<u8>)) -> Result<Encoded, Status> {
+        // A flag for compression, and the length.
+        const HEAD_BYTES: usize = 5;
+        let start = HEAD_BYTES + if has_checksum { checksum::FIELD_BYTES } else { 0 };
+        let mut bytes = vec![0; start];
+        append(&mut bytes);
+        let len = u32::try_from(bytes.len() - HEAD_BYTES)
+            .map_err(|_| Status::internal("an answer exceeds 4 GiB"))?;
+        bytes[1..HEAD_BYTES].copy_from_slice(&len.to_be_bytes());
+        if has_checksum {
+            let field = checksum::field_for(&bytes[start..]);
+            bytes[HEAD_BYTES..start].copy_from_slice(&field);
+        }
+        Ok(Encoded(bytes.into()))
+    }
+
+    pub(crate) fn of(message: &impl prost::Message) -> Result<Encoded, Status> {
+        Encoded::new(false, |bytes| {
+            bytes.reserve_exact(message.encoded_len());
+            message.encode_raw(bytes);
+        })
+    }
+}
+
+impl HttpBody for Frames {
     type Data = Bytes;
     type Error = axum::BoxError;
 
@@ -51,13 +80,7 @@ impl<M: Message> HttpBody for Frames<M> {
     ) -> Poll<Option<Result<Frame<Bytes>, Self::Error>>> {
         let Some(answers) = &mut self.0 else { return Poll::Ready(None) };
         let frame = match ready!(answers.poll_next_unpin(context)).unwrap_or_else(|| Err(Status::ok(""))) {
-            Ok(answer) => {
-                // A message begins with a flag for compression, and its length.
-                let mut bytes = [&[0][..], &u32::try_from(answer.encoded_len())?.to_be_bytes()[..]].concat();
-                bytes.reserve_exact(answer.encoded_len());
-                answer.encode(&mut bytes)?;
-                Frame::data(bytes.into())
-            }
+            Ok(Encoded(bytes)) => Frame::data(bytes),
             Err(status) => {
                 let mut trailers = HeaderMap::new();
                 status.add_header(&mut trailers)?;

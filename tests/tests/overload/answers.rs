@@ -1,4 +1,4 @@
-//! Clients that do not read their answers.
+//! Clients that do not read their answers, or keep their streams after large ones.
 
 use std::time::Duration;
 
@@ -22,14 +22,16 @@ const LIMIT_BYTES: u32 = 256 << 20;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
+fn encode_batch(command: Cmd, count: u32) -> Bytes {
+    let (requests, request_ids) =
+        (vec![Request { cmd: Some(command) }; count as usize], (1..=count.into()).collect());
+    BatchCommandsRequest { requests, request_ids, ..BatchCommandsRequest::default() }.encode_to_vec().into()
+}
+
 /// Sends a message with `count` copies of a command. Its stream stays open until the store has refused all answers that do not
 /// fit into its memory.
 async fn ask_and_never_read(cluster: &Cluster, command: Cmd, count: u32, answer_bytes: u32) -> Result<()> {
-    let commands = vec![command; count as usize];
-    let request_ids = (1..=commands.len() as u64).collect();
-    let requests = commands.into_iter().map(|cmd| Request { cmd: Some(cmd) }).collect();
-    let message = BatchCommandsRequest { requests, request_ids, ..BatchCommandsRequest::default() };
-    let bytes = Bytes::from(message.encode_to_vec());
+    let bytes = encode_batch(command, count);
     ensure!(bytes.len() < 16 << 10, "it is a small request");
     let leader = cluster.leader().await?;
     let channel = cluster.channel(leader).await?;
@@ -80,4 +82,24 @@ async fn long_scans_that_nobody_reads_are_refused() -> Result<()> {
     let scan = RawScanRequest { context, limit: 20_000, ..RawScanRequest::default() };
     let watch = Watch::start(&cluster).await?;
     watch.during(&cluster, ask_and_never_read(&cluster, Cmd::RawScan(scan), 120, 20_000_000)).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn idle_streams_keep_no_memory_of_their_large_answers() -> Result<()> {
+    let cluster = small_stores(1).await?;
+    cluster.client().await?.put("large", vec![7; 4 << 20]).await?;
+    let context = context_of(&cluster, "large").await?;
+    let get = RawBatchGetRequest { context, keys: vec!["large".into(); 5], ..RawBatchGetRequest::default() };
+    let (message, channel) = (encode_batch(Cmd::RawBatchGet(get), 1), cluster.channel(0).await?);
+    let read_and_stay = async {
+        let mut streams = Vec::new();
+        for _ in 0..30 {
+            let requests = stream::iter([message.clone()]).chain(stream::pending());
+            let mut answers = streamed(&channel, "/tikvpb.Tikv/BatchCommands", requests).await?;
+            ensure!(answers.next().await.transpose()?.is_some_and(|it| it.len() > 20 << 20), "no values");
+            streams.push(answers);
+        }
+        Ok(streams)
+    };
+    Watch::start(&cluster).await?.during(&cluster, read_and_stay).await.map(drop)
 }

@@ -21,7 +21,7 @@ use watch::Watcher;
 use self::journal::Journals;
 use crate::{
     access::Caller,
-    listener::Unbuffered,
+    listener::{Encoded, Unbuffered},
     service::{
         limits::{CALLER_WATCHES_MAX, FEED_WAIT, WATCHES_MAX},
         status::Reply,
@@ -111,7 +111,7 @@ impl changes_server::Changes for Changes {
         Ok(Unbuffered::response(Box::pin(stream::try_unfold(watch, |mut watch| async move {
             // In a task, so that a round ends and frees its page even if nobody polls the stream. A dropped set aborts it.
             let mut round = tokio::task::JoinSet::new();
-            round.spawn(async move { Ok(Some((Box::pin(watch.next()).await?, watch))) });
+            round.spawn(async move { Ok(Some((Encoded::of(&Box::pin(watch.next()).await?)?, watch))) });
             round.join_next().await.and_then(Result::ok).unwrap_or_else(|| Err(Phase::Closing.refusal()))
         }))))
     }

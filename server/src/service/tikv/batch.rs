@@ -36,7 +36,7 @@ use types::{Outcome, Token};
 
 use crate::{
     access::Caller,
-    listener::ConnectionMemory,
+    listener::{ConnectionMemory, Encoded},
     service::{
         limits::{ANSWERS_PER_BATCH_MAX, EMPTY_DELAY_MAX, NO_ROOM_RETRY_AFTER, REQUESTS_PER_TURN},
         tikv::{
@@ -74,6 +74,7 @@ pub(crate) struct BatchStream {
     turn_count: usize,
     /// There are answers, and one turn of the runtime has passed in which others could join them.
     has_yielded: bool,
+    has_checksums: bool,
     feedback: Feedback,
     metrics: StreamMetrics,
 }
@@ -148,6 +149,7 @@ impl BatchStream {
             refusals: None,
             turn_count: 0,
             has_yielded: false,
+            has_checksums: false,
             feedback: Feedback::new(gate.client),
             metrics,
         }
@@ -185,6 +187,7 @@ impl BatchStream {
 
     fn on_batch(&mut self, mut batch: Requests) {
         self.arrivals.iter_mut().for_each(Arrivals::reset);
+        self.has_checksums |= batch.has_checksum;
         let count = batch.count();
         self.turn_count += count.max(1);
         self.metrics.batches_received.increment(1);
@@ -459,12 +462,12 @@ macro_rules! commands {
 proto::data_methods!(commands);
 
 impl Stream for BatchStream {
-    type Item = Result<Answers, Status>;
+    type Item = Result<Encoded, Status>;
 
     fn poll_next(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         let this = self.get_mut();
         this.poll_requests(context);
-        let polled = this.poll_answers(context);
+        let mut polled = this.poll_answers(context);
         match &polled {
             Poll::Ready(Some(Ok(answers))) => {
                 this.metrics.batches_sent.increment(1);
@@ -474,11 +477,14 @@ impl Stream for BatchStream {
             Poll::Pending => {
                 this.turn_count = 0;
                 if this.arrivals.as_mut().is_some_and(|it| it.poll_progress(context).is_ready()) {
-                    return Poll::Ready(Some(Ok(Answers::Each(BatchCommandsResponse::default()))));
+                    polled = Poll::Ready(Some(Ok(Answers::Each(BatchCommandsResponse::default()))));
                 }
             }
         }
-        polled
+        let encode = |answers: Answers| {
+            Encoded::new(this.has_checksums, |bytes| answers.encode(bytes, Vec::reserve_exact))
+        };
+        polled.map(|next| next.map(|answers| answers.and_then(encode)))
     }
 }
 

@@ -36,7 +36,7 @@ use self::{
 };
 use crate::{
     access::{Caller, Change, audited},
-    listener::{Admitted, ConnectionMemory, HeldBytes, PendingRequests},
+    listener::{Admitted, ConnectionMemory, HeldBytes, PendingRequests, Unbuffered},
     service::deadline::{responder, timeout_of},
     service::status::Reply,
     state::{Phase, Running, State, not_begun},
@@ -208,19 +208,19 @@ macro_rules! unary {
     ($($method:ident: $kind:ident $request:ident => $response:ident, $text:ident $(, in $arm:ident)?;)*) => {
         #[tonic::async_trait]
         impl tikvpb::tikv_server::Tikv for Tikv {
-            type BatchCommandsStream = BatchStream;
+            type BatchCommandsStream = futures::stream::Empty<Result<proto::batch::Answers, Status>>;
 
             async fn batch_commands(
                 &self,
                 request: Request<Streaming<proto::batch::Requests>>,
-            ) -> Reply<BatchStream> {
+            ) -> Reply<Self::BatchCommandsStream> {
                 let (running, gate) = self.running(request.metadata())?;
                 let gate = Gate { client: ClientKind::of_stream(request.metadata()), ..gate };
                 let (memory, caller) = (memory_of(&request), Caller::of(&request));
                 let closing = Box::pin(closing(&self.state, &memory));
                 let process = (Arc::clone(&self.state), running.store.clone());
                 let stream = BatchStream::new(process, gate, caller, request, &memory, closing);
-                let mut response = Response::new(stream);
+                let mut response = Unbuffered::response(Box::pin(stream));
                 response.extensions_mut().insert(Admitted::counted());
                 Ok(response)
             }
