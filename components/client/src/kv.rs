@@ -10,7 +10,8 @@ use types::{
 
 use crate::{
     Cause, Error, Result, TxnOptions,
-    core::{Reply, RetryPolicy, SessionCalls, SessionOptions, Work},
+    checksum::ScannedSum,
+    core::{RegionError, Reply, RetryPolicy, SessionCalls, SessionOptions, Work},
     grpc::{Driver, Execution, Options, SharedCalls, Split},
 };
 
@@ -291,13 +292,31 @@ impl Client {
         })
     }
 
-    /// Returns the checksum of a range. Each region is read at a different moment.
+    /// Returns the checksum of a range. Each region is read at a different moment. If the stores do not answer in time, as with
+    /// regions of gigabytes, the client scans the range and computes the checksum itself.
     pub async fn checksum(&self, range: KeyRange) -> Result<Checksum> {
-        let reply = self.run(Work::Checksum { range }).await?;
+        let reply = match self.run(Work::Checksum { range: range.clone() }).await {
+            Err(Error::Failed(Cause::Unanswered(_) | Cause::Region(RegionError::Busy { .. })))
+                if !self.is_transactional() =>
+            {
+                Reply::Read(Box::pin(self.scan_checksum(range)).await?)
+            }
+            reply => reply?,
+        };
         let Reply::Read(Answer::Checksum { checksum, total_pairs, total_bytes }) = reply else {
             return Err(Error::Failed(OTHER_KIND));
         };
         Ok(Checksum { checksum, total_pairs, total_bytes })
+    }
+
+    async fn scan_checksum(&self, range: KeyRange) -> Result<Answer> {
+        let prefix = self.driver.keyspace.map(|part| part.full_key(&[])).unwrap_or_default();
+        let mut sum = ScannedSum::new(range);
+        loop {
+            if let Some(answer) = sum.add(&prefix, &self.pairs(Work::Scan(sum.next.clone())).await?) {
+                return Ok(answer);
+            }
+        }
     }
 
     /// Returns the region that holds a key now, with its peers, as placement knows it.

@@ -14,6 +14,8 @@
 //! Start with [`core::Request`]; the interface for applications is `Client`, and docs/manual/clients.md shows its use.
 //! The types of our other crates that an application needs are exported here too.
 
+#[cfg(feature = "grpc")]
+mod checksum;
 pub mod core;
 mod error;
 #[cfg(feature = "grpc")]

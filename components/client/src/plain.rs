@@ -1,21 +1,18 @@
 //! The requests of [`Client`] for single keys and ranges, carried out as transactions.
 
 use bytes::Bytes;
-use crc::{CRC_64_XZ, Crc};
 use futures::{StreamExt, stream};
-use types::{Answer, CompareAndSwap, KeyRange, Outcome, Pair, Scan};
+use types::{Answer, CompareAndSwap, KeyRange, Outcome, Pair};
 
 use crate::{
     Cause, Client, Error, Result, Transaction, TxnError, TxnOptions, TxnResult,
+    checksum::ScannedSum,
     core::{
         Reply, Work,
         work::{behind, keep_last},
     },
-    limits::{BATCH_BYTES_MAX, BATCH_KEYS_MAX, CALL_TIME_MAX, PAGE_BYTES, PAIRS_MAX, PLAIN_TXNS_MAX},
+    limits::{BATCH_BYTES_MAX, BATCH_KEYS_MAX, CALL_TIME_MAX, PAIRS_MAX, PLAIN_TXNS_MAX},
 };
-
-/// The algorithm of the stores' checksums.
-const CRC: Crc<u64> = Crc::<u64>::new(&CRC_64_XZ);
 
 /// A key with its new value, or without one.
 type Change = (Bytes, Option<Bytes>);
@@ -131,21 +128,11 @@ async fn read(mut txn: Transaction, work: Work) -> TxnResult<Answer> {
 }
 
 async fn checksum(mut txn: Transaction, range: KeyRange) -> TxnResult<Answer> {
-    let mut scan = Scan { range, limit: 16, is_key_only: false, is_reverse: false };
-    let (mut checksum, mut total_pairs, mut total_bytes) = (0, 0, 0);
+    let mut sum = ScannedSum::new(range);
     loop {
-        let pairs = txn.scan_with(scan.clone()).await?;
-        let Some((last, _)) = pairs.last() else {
-            return Ok(Answer::Checksum { checksum, total_pairs, total_bytes });
-        };
-        let bytes: usize = pairs.iter().map(|(key, value)| key.len() + value.len()).sum();
-        checksum =
-            pairs.iter().fold(checksum, |sum, (key, value)| sum ^ CRC.checksum(&[&key[..], value].concat()));
-        (total_pairs, total_bytes) = (total_pairs + pairs.len() as u64, total_bytes + bytes as u64);
-        scan.range.start_key = behind(last);
-        scan.limit = u32::try_from(PAGE_BYTES * pairs.len() / bytes.max(1))
-            .unwrap_or(u32::MAX)
-            .clamp(1, 16 * PAIRS_MAX);
+        if let Some(answer) = sum.add(&[], &txn.scan_with(sum.next.clone()).await?) {
+            return Ok(answer);
+        }
     }
 }
 

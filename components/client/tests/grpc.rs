@@ -325,6 +325,21 @@ async fn a_checksum_may_take_longer_than_other_calls() {
     client.checksum(KeyRange::ALL).await.expect("a slow store is not a silent one");
 }
 
+#[tokio::test]
+async fn a_checksum_for_which_the_stores_are_too_slow_comes_from_scans() {
+    let cluster = Cluster::start(1, &["", "1234"]).await;
+    cluster.state().checksum_delay = Duration::from_secs(3_600);
+    let (call_timeout, operation_timeout) = (Duration::from_millis(400), Duration::from_secs(4));
+    let client =
+        connect(&cluster, RetryPolicy { call_timeout, operation_timeout, ..RetryPolicy::default() }).await;
+    // Each pair has the text whose CRC-64/XZ the catalogues list, and an even number of them cancel out.
+    client.batch_put((1..8).map(|at| "123456789".split_at(at))).await.unwrap();
+    let twins = (10..30).flat_map(|at| [(format!("k{at}"), "vv"), (format!("k{at}v"), "v")]);
+    client.batch_put(twins).await.unwrap();
+    let sum = client.checksum(KeyRange::ALL).await.unwrap();
+    assert_eq!((sum.checksum, sum.total_pairs, sum.total_bytes), (0x995d_c9bb_df19_39fa, 47, 7 * 9 + 40 * 5));
+}
+
 /// The first value fills a call by itself, and the store refuses the first call once.
 #[tokio::test]
 async fn the_last_value_of_a_repeated_key_wins() {
