@@ -11,6 +11,7 @@ use proto::{
     tikvpb::{
         BatchCommandsRequest,
         batch_commands_request::{Request, request::Cmd},
+        tikv_client::TikvClient,
     },
 };
 use tests::{Cluster, eventually, region_context, streamed};
@@ -22,16 +23,16 @@ const LIMIT_BYTES: u32 = 256 << 20;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-fn encode_batch(command: Cmd, count: u32) -> Bytes {
+fn batch(command: Cmd, count: u32) -> BatchCommandsRequest {
     let (requests, request_ids) =
         (vec![Request { cmd: Some(command) }; count as usize], (1..=count.into()).collect());
-    BatchCommandsRequest { requests, request_ids, ..BatchCommandsRequest::default() }.encode_to_vec().into()
+    BatchCommandsRequest { requests, request_ids, ..BatchCommandsRequest::default() }
 }
 
 /// Sends a message with `count` copies of a command. Its stream stays open until the store has refused all answers that do not
 /// fit into its memory.
 async fn ask_and_never_read(cluster: &Cluster, command: Cmd, count: u32, answer_bytes: u32) -> Result<()> {
-    let bytes = encode_batch(command, count);
+    let bytes = Bytes::from(batch(command, count).encode_to_vec());
     ensure!(bytes.len() < 16 << 10, "it is a small request");
     let leader = cluster.leader().await?;
     let channel = cluster.channel(leader).await?;
@@ -90,13 +91,14 @@ async fn idle_streams_keep_no_memory_of_their_large_answers() -> Result<()> {
     cluster.client().await?.put("large", vec![7; 4 << 20]).await?;
     let context = context_of(&cluster, "large").await?;
     let get = RawBatchGetRequest { context, keys: vec!["large".into(); 5], ..RawBatchGetRequest::default() };
-    let (message, channel) = (encode_batch(Cmd::RawBatchGet(get), 1), cluster.channel(0).await?);
+    let message = batch(Cmd::RawBatchGet(get), 1);
+    let mut store = TikvClient::new(cluster.channel(0).await?).max_decoding_message_size(usize::MAX);
     let read_and_stay = async {
         let mut streams = Vec::new();
         for _ in 0..30 {
             let requests = stream::iter([message.clone()]).chain(stream::pending());
-            let mut answers = streamed(&channel, "/tikvpb.Tikv/BatchCommands", requests).await?;
-            ensure!(answers.next().await.transpose()?.is_some_and(|it| it.len() > 20 << 20), "no values");
+            let mut answers = store.batch_commands(requests).await?.into_inner();
+            ensure!(answers.message().await?.is_some_and(|it| it.encoded_len() > 20 << 20), "no values");
             streams.push(answers);
         }
         Ok(streams)
