@@ -55,7 +55,8 @@ test:                         ## the tests that need no other servers or clients
 	@scripts/steps.sh setup lint compile unit mixed processes
 
 test-full:                    ## the same at full size on the optimised binary, and the long searches
-	@TEST_TIER=full PASSED=$(TARGET)/passed scripts/steps.sh setup lint compile build unit mixed processes s3 console deployments ext4 upgrade clients seeds scale stores model mutants fuzz bench-counts
+	@TEST_TIER=full PASSED=$(TARGET)/passed scripts/steps.sh setup lint compile build unit mixed processes s3 console deployments ext4 upgrade clients seeds scale stores model mutants fuzz bench-counts \
+	    $(if $(shell command -v juicefs),juicefs,$(warning juicefs is not on the PATH, so its step is left out)) soak
 
 scale:                        ## placement with 100 simulated stores: 200,000 regions, and a terabyte on each
 	SCALE=1 cargo test --quiet --release -p placement --lib scale:: -- --nocapture
@@ -192,10 +193,10 @@ measure: build                ## one measurement with real stores (ARGS=--help l
 stores: build                 ## 24 real stores: the cluster grows, loses a zone and shrinks under a verified load
 	$(MEASURE) stores $(ARGS)
 
-soak: build                   ## an hour of mixed load beside scrubs, backups, moves and kills; 35 GB of disk; plots in sheaf-soak
+soak: build                   ## an hour of mixed load beside a watch, backups, scrubs, moves and kills; 45 GB of disk; plots in sheaf-soak
 	$(MEASURE) soak $(ARGS)
 
-bench: bench-curve            ## Sheaf beside TiKV and etcd, if they are on the PATH; writes the table of benchmarks.md, and sheaf-bench-table.json
+bench: bench-curve            ## Sheaf beside TiKV and etcd, if they are on the PATH; writes their tables of benchmarks.md, and sheaf-bench-table.json
 	$(MEASURE) table $(ARGS)
 
 bench-curve: build            ## the cost of a request over 1 to 100,000 regions; writes its table and picture for benchmarks.md

@@ -7,11 +7,13 @@ set -euo pipefail
 # No target fails for a missing program after the others have taken their time.
 "$(dirname "$0")/setup.sh" "$@"
 
-# Prints a hash of the working tree, with the files that are not committed yet.
+# Prints a hash of the working tree, with the files that are not committed yet. The benchmarks are left out, because the soak
+# writes its table there.
 source_hash() (
     GIT_INDEX_FILE=$(realpath "$PASSED")/index
     export GIT_INDEX_FILE
-    git add --all && { git write-tree && rustc --version && echo "${PROFILE:-} ${MAKEFLAGS:-}"; } | git hash-object --stdin
+    git add --all -- . ':!docs/reference/results' ':!docs/reference/benchmarks.md' &&
+        { git write-tree && rustc --version && echo "${PROFILE:-} ${MAKEFLAGS:-}"; } | git hash-object --stdin
 )
 
 if [ -n "${PASSED:-}" ]; then

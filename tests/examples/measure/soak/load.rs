@@ -1,8 +1,8 @@
 //! Puts, deletions, gets and scans over millions of keys, each answer checked.
 //!
 //! The writes of a key are numbered, and follow one another. Key and number determine the value. A read must show a write between
-//! the last one that was acknowledged before it and the last one that had begun at its end. That takes eight bytes a key,
-//! while `sheaf bench --verify` and [`tests::Load`] keep every request, and check only at the end.
+//! the last one that was acknowledged before it and the last one that had begun at its end. A watch must show every write once, in
+//! order. That takes twelve bytes a key, while `sheaf bench --verify` and [`tests::Load`] keep every request, and check only at the end.
 
 use std::{
     cell::{Cell, RefCell},
@@ -11,9 +11,9 @@ use std::{
     time::{Duration, Instant},
 };
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use bench::{Latencies, Schedule};
-use client::{Bytes, Client, KeyRange};
+use client::{Bytes, Client, Edit, KeyRange, Watch, WatchError};
 use futures::{StreamExt, TryStreamExt, stream};
 use tests::eventually;
 use types::Random;
@@ -37,13 +37,15 @@ pub(super) struct Load {
     latencies: RefCell<Latencies>,
     pub(super) done_count: Cell<u64>,
     pub(super) failed_count: Cell<u64>,
+    pub(super) watched_count: Cell<u64>,
 }
 
-/// The numbers of a key's last writes. They differ for good after a write with an unknown outcome, and then no other follows.
+/// The numbers of a key's last writes. The first two differ for good after a write with an unknown outcome, and then no other follows.
 #[derive(Default)]
 struct Writes {
     begun: Cell<u32>,
     acknowledged: Cell<u32>,
+    watched: Cell<u32>,
 }
 
 impl Load {
@@ -51,8 +53,8 @@ impl Load {
     pub(super) async fn fill(client: Client, key_count: usize) -> Result<Load> {
         let (keys, noise) =
             ((0..key_count).map(|_| Writes::default()).collect(), tests::noise(1, NOISE_BYTES));
-        let (latencies, done_count, failed_count) = Default::default();
-        let load = Load { client, keys, noise, latencies, done_count, failed_count };
+        let (latencies, done_count, failed_count, watched_count) = Default::default();
+        let load = Load { client, keys, noise, latencies, done_count, failed_count, watched_count };
         let pairs = |page: Range<usize>| page.filter_map(|at| Some((load.key(at), load.value(at, 0)?)));
         load.for_all(async |page| {
             eventually("a page", TIMEOUT, async || Ok(load.client.batch_put(pairs(page.clone())).await?))
@@ -84,6 +86,42 @@ impl Load {
         if is_done { &self.done_count } else { &self.failed_count }.update(|count| count + 1);
         self.latencies.borrow_mut().record(began.elapsed());
         Ok(())
+    }
+
+    /// Checks the changes of a watch that began after the keys were filled, until one is wrong.
+    pub(super) async fn consume(&self, mut watch: Watch) -> Result<()> {
+        loop {
+            match watch.next().await {
+                Ok(next) => next.changes.into_iter().try_for_each(|change| self.check_change(change.edit))?,
+                Err(WatchError::Unavailable(cause)) => println!("the watch waits: {cause}"),
+                Err(error) => return Err(error.into()),
+            }
+        }
+    }
+
+    fn check_change(&self, edit: Edit) -> Result<()> {
+        let (key, found) = match edit {
+            Edit::Put { key, value, .. } => (key, Some(value)),
+            Edit::Delete { key } => (key, None),
+            Edit::DeleteRange(range) => bail!("nobody has deleted {range:?}"),
+        };
+        let at = self.place_of(&key).with_context(|| format!("the watch has the stray key {key:?}"))?;
+        let Writes { begun, watched, .. } = &self.keys[at];
+        let number = watched.get() + 1;
+        let is_right = number <= begun.get() && self.value(at, number) == found;
+        ensure!(is_right, "the watch should show write {number} of key {key:?}, and has {found:?}");
+        watched.set(number);
+        self.watched_count.update(|count| count + 1);
+        Ok(())
+    }
+
+    /// Waits until the watch has shown every acknowledged write.
+    pub(super) async fn await_changes(&self) -> Result<()> {
+        eventually("the last changes", TIMEOUT, async || {
+            let behind = self.keys.iter().position(|it| it.watched < it.acknowledged);
+            behind.map_or(Ok(()), |at| bail!("the watch lacks a write of key {}", self.key(at)))
+        })
+        .await
     }
 
     /// Reads every key.
@@ -149,6 +187,12 @@ impl Load {
 
     fn key(&self, at: usize) -> String {
         first_key(at, self.keys.len())
+    }
+
+    fn place_of(&self, key: &[u8]) -> Option<usize> {
+        let number = u128::from(u64::from_str_radix(str::from_utf8(key).ok()?, 16).ok()?);
+        let at = usize::try_from(number * self.keys.len() as u128 / u128::from(u64::MAX)).ok()?;
+        (at < self.keys.len() && self.key(at).as_bytes() == key).then_some(at)
     }
 
     /// Returns the value of a write. One in fifty is a deletion.

@@ -1,5 +1,5 @@
-//! `make soak`: a long mixed load beside scrubs, backups, moves and kills. It fails at a wrong answer, at a backup that fails, at a
-//! stall of RocksDB, and if memory, open files or disks pass their bounds.
+//! `make soak`: a long mixed load beside a watch, a continuous backup, scrubs, moves and kills. It fails at a wrong answer or change,
+//! at a backup that fails or restores other data, at a stall of RocksDB, and if memory, open files or disks pass their bounds.
 
 mod load;
 mod record;
@@ -12,6 +12,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, bail, ensure};
+use rustix::process::{Pid, Signal, kill_process};
 use serde_json::json;
 use tests::{
     Cluster, Verb,
@@ -105,6 +106,8 @@ pub(crate) async fn measure(options: &Options) -> Result<()> {
         .await?;
     await_balance(&cluster, options).await?;
     let load = &Rc::new(Load::fill(cluster.client().await?, options.keys).await?);
+    // Journals are trimmed for most of the run.
+    cluster.sheaf(&format!("setting set change_life {}s --yes", (options.minutes * 10).max(120)), 0).await?;
     // The first region is due after half of this time.
     cluster.sheaf(&format!("setting set scrub_every {}s --yes", options.minutes * 30), 0).await?;
 
@@ -146,20 +149,59 @@ impl Options {
 
 impl Soak<'_> {
     async fn run(&mut self) -> Result<()> {
+        let (load, follower) = (self.load, self.begin_following().await?);
+        let mut watch = self.cluster.client().await?.watch(client::KeyRange::ALL, None);
+        watch.next().await?;
+        self.began = Instant::now();
+        tokio::select! {
+            wrong = load.consume(watch) => return wrong,
+            ended = self.run_load() => ended?,
+        }
+        self.restore(follower).await
+    }
+
+    /// Starts the continuous backup, and waits for its first changes.
+    async fn begin_following(&self) -> Result<Child> {
+        let follower = self.command("backup follow vault")?;
+        tests::eventually("a restorable time", Duration::from_mins(30), async || {
+            tokio::time::sleep(Duration::from_secs(1)).await;
+            ensure!(self.count_restorable_spans().await? > 0, "there is none");
+            Ok(())
+        })
+        .await?;
+        Ok(follower)
+    }
+
+    async fn count_restorable_spans(&self) -> Result<usize> {
+        let vault = self.cluster.folder().join("vault").display().to_string();
+        let list = Verb::run(&["backup", "list", &vault, "-o", "json"]).await?.output;
+        Ok(tests::items(&serde_json::from_str::<serde_json::Value>(&list)?["restorable"]).len())
+    }
+
+    /// Ends the continuous backup, replaces all keys with those of its last instant, and reads them.
+    async fn restore(&self, mut follower: Child) -> Result<()> {
+        let id = follower.id().and_then(|id| Pid::from_raw(id.cast_signed())).context("no follower")?;
+        kill_process(id, Signal::TERM)?;
+        ensure!(follower.wait().await?.success(), "the continuous backup has failed");
+        self.finish("feed drop backup --yes").await?;
+        self.finish("backup verify vault").await?;
+        self.finish("backup restore vault --at latest --replace --yes").await?;
+        self.load.verify().await
+    }
+
+    async fn run_load(&mut self) -> Result<()> {
         let (load, options) = (self.load, self.options);
         tokio::select! {
             wrong = load.run(options.rate) => return wrong,
-            ended = self.watch(options.minutes, true) => ended?,
+            ended = self.observe(options.minutes, true) => ended?,
         }
         if let Some(at) = self.down.take() {
             self.cluster.resume(at).await?;
         }
         self.end_backup().await?;
         self.cluster.whole(options.stores.min(3)).await?;
-        tokio::try_join!(load.verify(), self.watch(options.idle_minutes, false))?;
-        if self.counts.backups > 0 {
-            ensure!(self.command("backup verify vault")?.wait().await?.success(), "a backup is not whole");
-        }
+        tokio::try_join!(load.verify(), self.observe(options.idle_minutes, false))?;
+        load.await_changes().await?;
         let [hashed_bytes] = self.cluster.metrics(0, ["sheaf_scrub_bytes_total"]).await?;
         ensure!(hashed_bytes > 0.0 || options.stores == 1, "no copy was scrubbed");
         for at in 0..options.stores {
@@ -171,7 +213,7 @@ impl Soak<'_> {
         self.cluster.sheaf("status", 0).await.map(drop)
     }
 
-    async fn watch(&mut self, minutes: u64, is_loaded: bool) -> Result<()> {
+    async fn observe(&mut self, minutes: u64, is_loaded: bool) -> Result<()> {
         let mut ticks = interval(STEP);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         ticks.reset();
@@ -261,11 +303,16 @@ impl Soak<'_> {
     async fn end_backup(&mut self) -> Result<()> {
         let Some(mut backup) = self.backup.take() else { return Ok(()) };
         ensure!(backup.wait().await?.success(), "a backup has failed");
-        ensure!(
-            self.command("backup prune vault --keep-last 1 --yes")?.wait().await?.success(),
-            "no pruning"
-        );
+        ensure!(self.count_restorable_spans().await? == 1, "the continuous backup has a gap");
+        self.finish("backup prune vault --keep-last 1 --yes").await?;
         self.counts.backups += 1;
+        Ok(())
+    }
+
+    /// Runs a command that may take minutes.
+    async fn finish(&self, line: &str) -> Result<()> {
+        let status = self.command(line)?.wait().await?;
+        ensure!(status.success(), "sheaf {line}: {status}");
         Ok(())
     }
 
@@ -278,11 +325,12 @@ impl Soak<'_> {
     fn table(&self, peak: Usage) -> Table {
         let counts = &self.counts;
         let mut table = header(
-            "checked answers | failed | kills | moves | backups | most memory, MB | sum of its limits, MB | \
+            "checked answers | checked changes | failed | kills | moves | backups | most memory, MB | sum of its limits, MB | \
              most open files | most disk per byte",
         );
         let whole = [
             counts.answers as f64,
+            self.load.watched_count.get() as f64,
             self.load.failed_count.get() as f64,
             counts.kills as f64,
             counts.moves as f64,
@@ -303,6 +351,7 @@ impl Soak<'_> {
             "options": self.options,
             "counts": self.counts,
             "failed": self.load.failed_count.get(),
+            "changes": self.load.watched_count.get(),
             "scrubbed_bytes": scrubbed_bytes,
             "peak_memory_bytes": peak.memory_bytes,
             "peak_open_files": peak.open_files,
