@@ -20,6 +20,9 @@ const FIGURE_LEN_MAX: usize = 20;
 pub struct Origin {
     pub command: String,
     pub versions: String,
+    /// The commit of Sheaf's binary; empty if it is unknown.
+    #[serde(default)]
+    pub commit: String,
     pub date: String,
     pub machine: String,
     pub run_count: u32,
@@ -92,7 +95,7 @@ pub fn markdown(table: &Table) -> String {
 
 impl Origin {
     fn caption(&self) -> String {
-        let Origin { command, versions, date, machine, run_count } = self;
+        let Origin { command, versions, date, machine, run_count, .. } = self;
         let runs =
             if *run_count == 1 { "One run".to_owned() } else { format!("Medians of {run_count} runs") };
         format!("{versions}, on {date}: {machine}. {runs} of\n`{command}`.\n\n")

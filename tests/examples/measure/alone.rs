@@ -4,12 +4,16 @@ use std::path::PathBuf;
 
 use anyhow::{Result, ensure};
 use clap::Parser;
-use tests::{items, results::Table};
+use serde_json::Value;
+use tests::{
+    items,
+    results::{Origin, Table},
+};
 
 use crate::{
     figures::Summary,
     operation::Operation,
-    systems::{self, PAGE, grouped, header, millis, number},
+    systems::{self, PAGE, RUN_COUNT, grouped, header, median, millis, number},
 };
 
 const TABLES: [&str; 5] = ["faults", "transactions", "operations", "backups", "watches"];
@@ -35,8 +39,8 @@ const TRANSACTIONS: [&str; 6] = [
 ];
 
 const OPERATIONS: [&str; 5] = [
-    "costs --turns 60",
-    "overload --rounds 4 --seconds 3",
+    "costs --turns 20",
+    "overload --rounds 2 --seconds 3",
     "restart --runs 1",
     "presplit --runs 1",
     "idle --seconds 20",
@@ -59,25 +63,45 @@ pub(crate) async fn measure(Options { tables, page }: &Options) -> Result<()> {
             "faults" => (format!("sheaf bench {FAULTS_FLAGS} …"), faults().await?),
             "transactions" => (format!("sheaf bench … {TRANSACTIONS_FLAGS}"), transactions().await?),
             "operations" => ("measure …".to_owned(), operations(&OPERATIONS).await?),
-            "watches" => ("measure …".to_owned(), operations(&["watch", "watch --regions 1000"]).await?),
+            "watches" => (
+                "measure …".to_owned(),
+                operations(&["watch --turns 1", "watch --turns 1 --regions 1000"]).await?,
+            ),
             _ => ("measure …".to_owned(), operations(&["cuts"]).await?),
         };
-        systems::publish(page, name, &systems::own_origin(command).await?, &table)?;
+        let origin = Origin { run_count: RUN_COUNT, ..systems::own_origin(command).await? };
+        systems::publish(page, name, &origin, &table)?;
     }
     Ok(())
 }
 
+async fn repeat<T>(run: impl AsyncFn() -> Result<T>) -> Result<Vec<T>> {
+    let mut results = Vec::new();
+    for _ in 0..RUN_COUNT {
+        results.push(run().await?);
+    }
+    Ok(results)
+}
+
 async fn faults() -> Result<Table> {
-    let mut table =
-        header("flags | longest time without a success | highest p99 of a second | failed or unknown");
+    let mut table = header(
+        "flags | longest time without a success | highest p99 of a second | failed or unknown, in all runs",
+    );
     for (fault, flags) in FAULTS {
         let flags = format!("{flags} --fault '{fault}'");
-        let report = systems::report("Sheaf", &format!("{FAULTS_FLAGS} {flags}")).await?;
-        let impacts = items(&report["faults"]);
-        ensure!(impacts.iter().all(|it| it["error"].is_null()), "{flags}: {}", report["faults"]);
-        let most = |name| millis(1e3 * impacts.iter().map(|it| number(it, name)).fold(f64::NAN, f64::max));
-        let causes =
-            ["failed", "undetermined"].into_iter().flat_map(|it| report["ops"]["put"][it].as_object());
+        let reports =
+            repeat(async || systems::report("Sheaf", &format!("{FAULTS_FLAGS} {flags}")).await).await?;
+        for impact in reports.iter().flat_map(|report| items(&report["faults"])) {
+            ensure!(impact["error"].is_null(), "{flags}: {impact}");
+        }
+        let most = |name| {
+            let of_run = |report: &Value| {
+                items(&report["faults"]).iter().map(|it| number(it, name)).fold(f64::NAN, f64::max)
+            };
+            millis(1e3 * median(reports.iter().map(of_run)))
+        };
+        let puts = reports.iter().map(|report| &report["ops"]["put"]);
+        let causes = puts.flat_map(|it| [&it["failed"], &it["undetermined"]]).filter_map(Value::as_object);
         let errors = causes.flatten().fold(0.0, |sum, (_, count)| sum + number(count, ""));
         table.push(vec![
             format!("`{flags}`"),
@@ -92,10 +116,17 @@ async fn faults() -> Result<Table> {
 async fn transactions() -> Result<Table> {
     let mut table = header("load | per second | warnings");
     for load in TRANSACTIONS {
-        let report = systems::report("Sheaf", &format!("{load} {TRANSACTIONS_FLAGS}")).await?;
-        let kinds = report["ops"].as_object().into_iter().flat_map(|kinds| kinds.values());
-        let rate = kinds.map(|kind| number(kind, "/per_second")).sum();
-        table.push(vec![format!("`{load}`"), grouped(rate), systems::warnings(&[report])]);
+        let reports =
+            repeat(async || systems::report("Sheaf", &format!("{load} {TRANSACTIONS_FLAGS}")).await).await?;
+        let rate = |report: &Value| {
+            let kinds = report["ops"].as_object().into_iter().flat_map(|kinds| kinds.values());
+            kinds.map(|kind| number(kind, "/per_second")).sum()
+        };
+        table.push(vec![
+            format!("`{load}`"),
+            grouped(median(reports.iter().map(rate))),
+            systems::warnings(&reports),
+        ]);
     }
     Ok(table)
 }
@@ -103,8 +134,9 @@ async fn transactions() -> Result<Table> {
 async fn operations(lines: &[&str]) -> Result<Table> {
     let mut table = header("arguments | figure | result");
     for line in lines {
-        let operation = Operation::try_parse_from(["measure"].into_iter().chain(line.split(' ')))?;
-        let (Summary(figures), mut name) = (operation.measure().await?, format!("`{line}`"));
+        let words = || ["measure"].into_iter().chain(line.split(' '));
+        let runs = repeat(async || Operation::try_parse_from(words())?.measure().await).await?;
+        let (Summary(figures), mut name) = (Summary::median(&runs), format!("`{line}`"));
         table.extend(
             figures.into_iter().map(|(figure, result)| vec![std::mem::take(&mut name), figure, result]),
         );

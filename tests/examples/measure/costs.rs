@@ -73,7 +73,7 @@ async fn compare(sides: &[Client; 2], is_put: bool, turns: u32) -> Result<String
     let (middle, margin) = (ratios.len() / 2, ratios.len().isqrt() + 1);
     let [low, ratio, high] = [middle - margin, middle, middle + margin].map(|at| ratios[at]);
     Ok(format!(
-        "{:.0}/s without, {:.0}/s with, ratio {ratio:.2} ({low:.2} to {high:.2})",
+        "ratio {ratio:.2} ({low:.2} to {high:.2}): {:.0}/s without, {:.0}/s with",
         without[middle], with[middle]
     ))
 }

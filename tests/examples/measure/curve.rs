@@ -6,7 +6,7 @@ use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 use tests::results;
 
-use crate::systems::{self, PAGE, grouped, header, number};
+use crate::systems::{self, PAGE, RUN_COUNT, grouped, header, number};
 
 const TABLE: &str = "regions";
 
@@ -33,7 +33,7 @@ pub(crate) struct Options {
 pub(crate) async fn measure(Options { regions, seconds, page }: &Options) -> Result<()> {
     results::check_place(page, TABLE)?;
     let line = format!(
-        "sweep --spawn 3 --keys 100k --over regions --values {regions} --warmup 5s --duration {seconds}s"
+        "sweep --spawn 3 --keys 100k --over regions --values {regions} --warmup 5s --duration {seconds}s --runs {RUN_COUNT}"
     );
     let folder = tempfile::tempdir()?;
     let mut table =
@@ -53,7 +53,8 @@ pub(crate) async fn measure(Options { regions, seconds, page }: &Options) -> Res
     let drawn =
         report.arg("--svg").arg(std::path::absolute(page.with_file_name("regions.svg"))?).output().await?;
     ensure!(drawn.status.success(), "{}", String::from_utf8_lossy(&drawn.stderr));
-    let origin = systems::origin(format!("sheaf bench {line} --workload put|get"), 1, &[("Sheaf", &run)]);
+    let origin =
+        systems::origin(format!("sheaf bench {line} --workload put|get"), RUN_COUNT, &[("Sheaf", &run)]);
     systems::publish(page, TABLE, &origin, &table)
 }
 

@@ -15,6 +15,19 @@ impl Summary {
         Summary(figures.map(|(name, value)| (name.to_owned(), value.to_owned())).collect())
     }
 
+    /// Takes each figure from the run in which its first number is the median, so that its other numbers fit.
+    pub(crate) fn median(runs: &[Summary]) -> Summary {
+        let first_number = |(_, value): &(String, String)| {
+            value.replace(',', "").split([' ', '/']).find_map(|word| word.parse().ok()).unwrap_or(f64::NAN)
+        };
+        let middle = |at: usize| {
+            let mut figures = Vec::from_iter(runs.iter().map(|run| run.0[at].clone()));
+            figures.sort_by(|left, right| first_number(left).total_cmp(&first_number(right)));
+            figures.swap_remove(runs.len() / 2)
+        };
+        Summary((0..runs[0].0.len()).map(middle).collect())
+    }
+
     /// Prints a figure, and keeps it.
     pub(crate) fn add(&mut self, name: impl fmt::Display, value: impl fmt::Display) {
         println!("* {name}: {value}");

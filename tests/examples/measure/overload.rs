@@ -4,8 +4,8 @@
 //! Requests leave at a fixed rate, whatever the answers are, and none is sent twice. Each gets one result: done, busy,
 //! or late. A second client makes 50 small requests per second in the same region, and retries when it is told "busy".
 //!
-//! The speed of a virtual machine changes within minutes. So each round first runs at a base rate, which rises from round to
-//! round until a request is refused, and then at multiples of the rate that this run has reached.
+//! The speed of a virtual machine changes within minutes. So each round first runs at a base rate, which follows the
+//! stores' capacity from round to round, and then at multiples of the rate that this run has reached.
 //!
 //! The generator shares the machine with the stores. So it encodes each request once, and decodes equal answers once.
 //! It cannot use the client of `sheaf bench`, which retries, and holds requests back from a busy store. The floods of the
@@ -109,12 +109,13 @@ pub(crate) async fn measure(options: &Options, summary: &mut Summary) -> Result<
     let at = cluster.find_store(leader).await?;
     let target = Target { cluster, at, requests: encode_requests(&region_context(&region), options.gets) };
     let mut done_rates = BTreeMap::<u64, Vec<u64>>::new();
-    let (mut guess, mut multiples) = (options.rate, options.times.clone());
+    let (mut guess, mut multiples) = (target.find_capacity(options).await?, options.times.clone());
     for _ in 0..options.rounds {
         let answers = target.load(guess, options).await?;
         let base = answers.rate(options.seconds);
         ensure!(base > 0, "the stores carry out no request in time");
-        guess = if answers.busy.0.count() == 0 { guess + guess / 10 } else { base - base / 20 };
+        guess =
+            if answers.has_kept_up(guess, options.seconds) { guess + guess / 10 } else { base - base / 20 };
         done_rates.entry(1).or_default().push(base);
         // A run leaves flushes and compactions to the next one, so no multiple may always come last.
         multiples.reverse();
@@ -129,6 +130,19 @@ pub(crate) async fn measure(options: &Options, summary: &mut Summary) -> Result<
 }
 
 impl Target {
+    /// Raises the rate until the stores fall behind, and returns the most that they have done.
+    async fn find_capacity(&self, options: &Options) -> Result<u64> {
+        let (mut rate, mut best) = (options.rate, 1);
+        loop {
+            let answers = self.load(rate, options).await?;
+            best = best.max(answers.rate(options.seconds));
+            if !answers.has_kept_up(rate, options.seconds) {
+                return Ok(best);
+            }
+            rate += rate.div_ceil(2);
+        }
+    }
+
     /// Sends requests at a rate, and prints their results.
     async fn load(&self, rate: u64, options: &Options) -> Result<Answers> {
         let bystander = Bystander::start(&self.cluster).await?;
@@ -260,6 +274,11 @@ impl Answers {
     fn rate(&self, seconds: u64) -> u64 {
         let millis = self.elapsed.max(Duration::from_secs(seconds)).as_millis();
         self.done.0.count() * 1_000 / u64::try_from(millis).unwrap_or(u64::MAX)
+    }
+
+    /// A short stall causes refusals far below the capacity, so only the rate counts.
+    fn has_kept_up(&self, offered: u64, seconds: u64) -> bool {
+        self.rate(seconds) >= offered - offered / 10
     }
 
     fn describe(&self, seconds: u64) -> String {

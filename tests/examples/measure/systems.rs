@@ -15,6 +15,9 @@ pub(crate) const PAGE: &str = "docs/reference/benchmarks.md";
 /// The names of the systems. In lower case they are the words of `--system`.
 pub(crate) const SYSTEMS: [&str; 3] = ["Sheaf", "TiKV", "etcd"];
 
+/// The number of runs of a short measurement.
+pub(crate) const RUN_COUNT: u32 = 3;
+
 /// Returns the places of the systems that are installed.
 pub(crate) async fn installed() -> Result<Vec<usize>> {
     let mut systems = Vec::new();
@@ -89,7 +92,15 @@ pub(crate) fn origin(command: String, run_count: u32, firsts: &[(&str, &Value)])
         number(first, "/meta/fsync/p50_seconds") * 1e6,
     );
     let versions = firsts.iter().map(version).collect::<Vec<_>>().join(", ");
-    Origin { command, versions, date: format!("{:.10}", text(first, "/meta/date")), machine, run_count }
+    let commit = first["meta"]["commit"].as_str().unwrap_or_default().to_owned();
+    Origin {
+        command,
+        versions,
+        commit,
+        date: format!("{:.10}", text(first, "/meta/date")),
+        machine,
+        run_count,
+    }
 }
 
 /// Returns the kinds of the findings that are not in order.
@@ -100,6 +111,18 @@ pub(crate) fn warnings(reports: &[Value]) -> String {
     kinds.sort();
     kinds.dedup();
     kinds.join(", ")
+}
+
+pub(crate) fn median(figures: impl Iterator<Item = f64>) -> f64 {
+    spread(figures)[1]
+}
+
+/// Returns the least figure, the median and the greatest.
+pub(crate) fn spread(figures: impl Iterator<Item = f64>) -> [f64; 3] {
+    let mut figures: Vec<_> = figures.collect();
+    figures.sort_by(f64::total_cmp);
+    let last = figures.len() - 1;
+    [figures[0], f64::midpoint(figures[last / 2], figures[figures.len() / 2]), figures[last]]
 }
 
 pub(crate) fn millis(millis: f64) -> String {

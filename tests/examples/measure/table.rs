@@ -9,13 +9,21 @@ use tests::results;
 
 use crate::systems::{self, PAGE, SYSTEMS, grouped, header, millis, number};
 
-const TABLE: &str = "systems";
+/// The table of each other system. A run without that system keeps its table, so that no ratio mixes two runs.
+const TABLES: [(&str, &str); 2] = [("etcd", "systems"), ("TiKV", "tikv")];
 
 /// The verb, the requests in flight and the regions of each load.
 type Load = (&'static str, u32, u32);
 
-const LOADS: [Load; 6] =
-    [("put", 512, 1), ("put", 512, 32), ("put", 512, 1_000), ("put", 1, 1), ("get", 512, 1), ("get", 1, 1)];
+const LOADS: [Load; 7] = [
+    ("put", 512, 1),
+    ("put", 512, 32),
+    ("put", 512, 1_000),
+    ("put", 1, 1),
+    ("get", 512, 1),
+    ("get", 512, 1_000),
+    ("get", 1, 1),
+];
 
 /// The flags of all runs.
 const FLAGS: &str = "--keys 20k --warmup 2s";
@@ -26,7 +34,7 @@ pub(crate) struct Options {
     #[arg(long, default_value_t = 10)]
     seconds: u64,
     /// The number of runs of each load against each system.
-    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]
+    #[arg(long, default_value_t = systems::RUN_COUNT, value_parser = clap::value_parser!(u32).range(1..))]
     runs: u32,
     /// The file for the figures as JSON.
     #[arg(long, default_value = "sheaf-bench-table.json")]
@@ -39,11 +47,13 @@ pub(crate) struct Options {
 /// The reports of one load against one system.
 struct Runs(Vec<Value>);
 
+/// The runs, by the places of load and system.
+type Results = BTreeMap<(usize, usize), Runs>;
+
 pub(crate) async fn measure(options: &Options) -> Result<()> {
-    results::check_place(&options.page, TABLE)?;
+    TABLES.iter().try_for_each(|(_, name)| results::check_place(&options.page, name))?;
     let systems = systems::installed().await?;
-    // The keys are the places of load and system.
-    let mut results: BTreeMap<(usize, usize), Runs> = BTreeMap::new();
+    let mut results = Results::new();
     for round in 1..=options.runs {
         for (place, load @ (verb, in_flight, regions)) in LOADS.into_iter().enumerate() {
             for at in systems.iter().copied().filter(|at| regions == 1 || SYSTEMS[*at] != "etcd") {
@@ -69,50 +79,48 @@ pub(crate) async fn measure(options: &Options) -> Result<()> {
     let core_percent = 100.0 * number(&idle, "/costs/total/cpu_seconds") / options.seconds as f64;
     rows.push(json!({ "system": "sheaf", "load": "idle", "core_percent": core_percent }));
     fs::write(&options.report, format!("{:#}\n", json!({ "schema": "sheaf.bench.table/v1", "rows": rows })))?;
-    publish(options, &results)
+    if systems.len() == 1 {
+        println!(
+            "{}The page keeps its tables, which have other systems.",
+            results::markdown(&table(&results, 0))
+        );
+    }
+    for (system, name) in TABLES {
+        if let Some(other) = systems.iter().find(|at| SYSTEMS[**at] == system) {
+            publish(options, &results, *other, name)?;
+        }
+    }
+    Ok(())
 }
 
 async fn report(options: &Options, system: &str, line: &str) -> Result<Value> {
     systems::report(system, &format!("{line} --spawn 3 {FLAGS} --duration {}s", options.seconds)).await
 }
 
-fn publish(options: &Options, results: &BTreeMap<(usize, usize), Runs>) -> Result<()> {
-    let firsts = results
-        .iter()
-        .filter(|((place, _), _)| *place == 0)
-        .map(|((_, at), runs)| (SYSTEMS[*at], &runs.0[0]));
+fn publish(options: &Options, results: &Results, other: usize, name: &str) -> Result<()> {
+    let firsts = [0, other].map(|at| (SYSTEMS[at], &results[&(0, at)].0[0]));
     let command = format!(
         "sheaf bench put|get --spawn 3 {FLAGS} --duration {}s --concurrency N --regions N --system NAME",
         options.seconds
     );
-    let origin = systems::origin(command, options.runs, &firsts.collect::<Vec<_>>());
+    let origin = systems::origin(command, options.runs, &firsts);
+    systems::publish(&options.page, name, &origin, &table(results, other))
+}
+
+/// Returns the table of Sheaf and the system at this place.
+fn table(results: &Results, other: usize) -> results::Table {
     let mut table = header(
         "load | system | per second | least to most | Sheaf ÷ system | p50 | p99 | CPU per request | \
          bytes written per byte | warnings",
     );
-    table.extend(
-        results.iter().map(|((place, at), runs)| runs.line(LOADS[*place], *at, &results[&(*place, 0)])),
-    );
-    let (old, _) = results::load(&options.page, TABLE)?;
-    if let Some(lost) = SYSTEMS.iter().find(|it| old.versions.contains(*it) && !origin.versions.contains(*it))
-    {
-        println!("{}The page keeps its table, which has {lost}.", results::markdown(&table));
-        return Ok(());
-    }
-    systems::publish(&options.page, TABLE, &origin, &table)
+    let shown = results.iter().filter(|((_, at), _)| [0, other].contains(at));
+    table.extend(shown.map(|((place, at), runs)| runs.line(LOADS[*place], *at, &results[&(*place, 0)])));
+    table
 }
 
 impl Runs {
-    /// Returns a figure of each run, ascending.
-    fn sorted(&self, figure: impl Fn(&Value) -> f64) -> Vec<f64> {
-        let mut figures: Vec<_> = self.0.iter().map(figure).collect();
-        figures.sort_by(f64::total_cmp);
-        figures
-    }
-
     fn median_of(&self, figure: impl Fn(&Value) -> f64) -> f64 {
-        let figures = self.sorted(figure);
-        f64::midpoint(figures[(figures.len() - 1) / 2], figures[figures.len() / 2])
+        systems::median(self.0.iter().map(figure))
     }
 
     fn median(&self, pointer: &str) -> f64 {
@@ -137,12 +145,12 @@ impl Runs {
     /// Returns the line of the table. `ours` has Sheaf's runs of the same load.
     fn line(&self, load: Load, at: usize, ours: &Runs) -> Vec<String> {
         let (row, rate) = (self.row(load, SYSTEMS[at]), format!("/ops/{}/per_second", load.0));
-        let rates = self.sorted(|report| number(report, &rate));
+        let [least, _, most] = systems::spread(self.0.iter().map(|report| number(report, &rate)));
         vec![
             if at == 0 { name(load) } else { String::new() },
             SYSTEMS[at].to_owned(),
             grouped(self.median(&rate)),
-            format!("{} to {}", grouped(rates[0]), grouped(rates[rates.len() - 1])),
+            format!("{} to {}", grouped(least), grouped(most)),
             if at == 0 {
                 String::new()
             } else {

@@ -15,7 +15,7 @@ use tokio::{
 };
 
 use crate::{
-    systems::{self, header, number},
+    systems::{self, header, number, spread},
     testbed::Testbed,
 };
 
@@ -198,12 +198,4 @@ async fn idle(binary: &Path) -> Result<Run> {
 
 fn stores_of(binary: &Path) -> Result<tests::Options> {
     Ok(tests::Options { binaries: vec![std::path::absolute(binary)?; 3], ..tests::Options::default() })
-}
-
-/// Returns the least figure, the median and the greatest.
-fn spread(figures: impl Iterator<Item = f64>) -> [f64; 3] {
-    let mut figures: Vec<_> = figures.collect();
-    figures.sort_by(f64::total_cmp);
-    let last = figures.len() - 1;
-    [figures[0], f64::midpoint(figures[last / 2], figures[figures.len() / 2]), figures[last]]
 }
