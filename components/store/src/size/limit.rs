@@ -52,7 +52,7 @@ mod tests {
 
     #[test]
     fn only_automatic_limits_follow_placement_and_they_begin_at_their_upper_bounds() {
-        let auto = Config { region_split_bytes_max: 2 << 30, has_auto_split_keys: true, ..Config::default() };
+        let auto = Config { region_split_bytes_max: 3 << 30, has_auto_split_keys: true, ..Config::default() };
         let never = Config { region_split_bytes: 0, region_split_keys: 0, ..Config::default() };
         let limits = [auto, Config::default(), never].each_ref().map(SplitLimit::new);
         let read = || {
@@ -61,7 +61,7 @@ mod tests {
                 .map(|it| it.get(ClusterVersion::LATEST))
                 .map(|it| (it.size_bytes >> 20, it.key_count))
         };
-        assert_eq!(read(), [(2_048, 21_333_333), (96, 1_000_000), (0, 0)]);
+        assert_eq!(read(), [(3_072, 32_000_000), (96, 1_000_000), (0, 0)]);
         assert_eq!(limits[0].get(ClusterVersion(3)), RegionSize::AUTO_MIN);
         for (bytes, expected) in [(0, (96, 1_000_000)), (256 << 20, (256, 2_666_666))] {
             limits.iter().for_each(|limit| limit.set_auto_bytes(bytes));
