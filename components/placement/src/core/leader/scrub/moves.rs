@@ -70,13 +70,15 @@ impl Scrubber<'_> {
     /// Returns whether equal rows suffice for a move. Damage that a cache hides does not reach a new replica, so a move that
     /// writes one for each that it drops leaves no fewer intact ones.
     pub(super) fn may_skip_files(&self, operation_id: u64, region: &Region, members: &[PeerId]) -> bool {
-        let goal = self.cluster.operations.find(operation_id).map_or(&[][..], |it| it.goal.peers());
-        let is_new =
-            |peer: &&PeerIdentity| peer.role == PeerRole::Voter && region.find_peer(peer.id).is_none();
-        let dropped_count = region.peers.iter().filter(|peer| !goal.contains(peer)).count();
+        let goal = self.cluster.operations.find(operation_id).map_or(&[][..], |it| it.goal.peers()); // A new placement leader finds the move's replicas as learners. Only those that an operator has asked for may be old.
+        let is_old = |peer: &&PeerIdentity| {
+            peer.role != PeerRole::Learner || self.cluster.learners.of(region.id).contains(&peer.store_id)
+        };
+        let old = || region.peers.iter().filter(is_old);
+        let is_new = |peer: &&PeerIdentity| peer.role == PeerRole::Voter && old().all(|it| it.id != peer.id);
         self.cluster.settings.cluster_version.has(Feature::RowComparisons)
-            && members.len() == region.peers.len()
-            && goal.iter().filter(is_new).count() >= dropped_count
+            && old().all(|peer| members.contains(&peer.id))
+            && goal.iter().filter(is_new).count() >= old().filter(|peer| !goal.contains(peer)).count()
     }
 
     /// Returns whether the comparison before a move is judged by these digests, although some are missing.

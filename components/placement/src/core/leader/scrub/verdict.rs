@@ -18,8 +18,8 @@ impl Scrubber<'_> {
     pub(super) fn end_run(&mut self, run: &Run, txn: &mut Transaction) -> bool {
         let Run { region, members, command, deadline, digests, .. } = run;
         if self.cluster.find_region(region.id) != Some(region) || self.has_lost_digest(run) {
-            // An urgent comparison is repeated.
-            self.scrubs.wanted.extend((command.is_urgent && !command.skips_files).then_some(region.id));
+            // An urgent comparison is repeated. A move that still waits begins its own.
+            self.scrubs.wanted.extend((command.is_urgent && run.before_move.is_none()).then_some(region.id));
             return true;
         }
         let digests: Vec<Digest> = digests.values().copied().collect();
