@@ -123,6 +123,28 @@ async fn a_stock_client_destroys_no_range_of_the_cluster_at_a_dead_stores_addres
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_client_leaves_a_leaders_address_that_another_cluster_has_taken() -> Result<()> {
+    let mut one = Cluster::start(Options::default()).await?;
+    one.settle(3).await?;
+    one.transfer_leader(2, 2).await?;
+    let client = one.client().await?;
+    client.put("key", "first").await?;
+    one.kill(2)?;
+    let addresses = one.addresses().split_off(2);
+    let other = Cluster::start(Options { stores: 1, addresses, ..Options::default() }).await?;
+    other.client().await?.put("key", "own").await?;
+    client.put("key", "second").await?;
+
+    // The client's connection for this store leads to the other cluster, which keeps it open.
+    one.readdress(2)?;
+    one.spawn(2)?;
+    one.transfer_leader(2, 2).await?;
+    client.put("key", "third").await?;
+    assert_eq!(other.client().await?.get("key").await?, Some("own".into()));
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn init_creates_no_cluster_if_one_is_expected() -> Result<()> {
     let (mut cluster, _) = alone().await?;
     cluster.wipe(0)?;

@@ -213,7 +213,8 @@ async fn clients_can_act_on_refusals() {
     let answer = refusal(kv::Context { api_version: 2, ..context.clone() }).await;
     assert!(answer.region_error.is_none() && answer.error.contains("keyspace"), "{answer:?}");
     let answer = refusal(kv::Context { cluster_id: 5, ..context.clone() }).await;
-    assert!(answer.error.contains("cluster 5"), "{answer:?}");
+    let error = answer.region_error.unwrap_or_default();
+    assert!(error.store_not_match.is_some() && error.message.contains("cluster 5"), "{error:?}");
     // Some clients warm their connections up with the empty key.
     let answer = api.tikv().raw_put(put(Some(context), "", "v")).await.expect("answered").into_inner();
     assert_eq!(answer, kv::RawPutResponse::default());

@@ -30,7 +30,7 @@ use super::{
     unary,
 };
 use crate::{
-    core::{CallError, CallQueue, CallResult, CallTerms},
+    core::{CallError, CallQueue, CallResult, CallTerms, RegionError},
     limits,
 };
 
@@ -45,6 +45,8 @@ pub(super) struct Link {
     inner: Mutex<Inner>,
     /// The finding of the last sweep. Every transaction asks for it, so it needs no lock.
     pub(super) has_backlog: AtomicBool,
+    /// Another store answers at this address. The next sweep ends the connection, so that the address is looked up again.
+    is_misdirected: AtomicBool,
 }
 
 struct Inner {
@@ -89,6 +91,7 @@ impl Link {
             meter: net::Meter::default(),
             inner: Mutex::new(inner),
             has_backlog: AtomicBool::new(false),
+            is_misdirected: AtomicBool::new(false),
         })
     }
 
@@ -125,8 +128,13 @@ impl Link {
         let ended = [inner.batched.take_ended(), inner.alone.take_ended()];
         drop(guard);
         drain.into_iter().for_each(Waker::wake);
-        // A failed send means that the task no longer waits.
-        ended.into_iter().flatten().for_each(|(waiter, result)| drop(waiter.send(result)));
+        for (waiter, result) in ended.into_iter().flatten() {
+            if matches!(result, Err(CallError::Region(RegionError::StoreNotMatch))) {
+                self.is_misdirected.store(true, Ordering::Relaxed);
+            }
+            // A failed send means that the task no longer waits.
+            drop(waiter.send(result));
+        }
         result
     }
 
@@ -165,6 +173,9 @@ impl Link {
                 end = &mut connection => break end,
                 _ = sweep.tick() => self.sweep(),
                 () = &mut leader_check => leader_check.set(self.check_leader()),
+            }
+            if self.is_misdirected.swap(false, Ordering::Relaxed) {
+                break End { reason: "another store has its address".to_owned(), is_any_begun: true };
             }
         };
         self.go_down(&end);

@@ -137,7 +137,7 @@ impl Gate {
     ) -> Result<convert::RequestContext, Refusal> {
         let context =
             convert::RequestContext::try_from(context).map_err(|error| Refusal::text(error.to_string()))?;
-        self.check_cluster(context.cluster_id.unwrap_or_default()).map_err(Refusal::text)?;
+        self.check_cluster(context.cluster_id.unwrap_or_default()).map_err(Refusal::other_cluster)?;
         let is_foreign = |token: Token| ![ClusterId(0), self.cluster_id].contains(&token.cluster_id);
         if context.is_stale_read || context.token.is_some_and(is_foreign) {
             let peer_id = context.peer.map_or(0, |peer| peer.id.0);

@@ -46,6 +46,13 @@ impl Refusal {
         Refusal::Text(text.into())
     }
 
+    /// Refuses a request for a store of another cluster that had this address. The client then looks for the region elsewhere.
+    pub(crate) fn other_cluster(message: String) -> Refusal {
+        counter!(names::SERVER_REFUSED, "error" => "store_not_match").increment(1);
+        let store_not_match = Some(errorpb::StoreNotMatch::default());
+        Refusal::Region(Box::new(errorpb::Error { message, store_not_match, ..errorpb::Error::default() }))
+    }
+
     /// Refuses a stale read without a timestamp: the store does not know the age of its data.
     pub(crate) fn data_is_not_ready(region_id: RegionId, peer_id: u64) -> Refusal {
         counter!(names::SERVER_REFUSED, "error" => "data_is_not_ready").increment(1);
