@@ -23,7 +23,7 @@ use crate::{
     error::unless_damaged,
     limits::{CONCURRENCY, CUTS_LOST_MAX, RENEW_INTERVAL},
     repository::{
-        CUT, MANIFEST, OWNER,
+        CUT, MANIFEST,
         chunk::{self, Content},
         claim::{Claim, Holder},
         manifest::{Chunk, Range},
@@ -81,11 +81,11 @@ impl<O: Objects> Repository<O> {
     ) -> Result<Created> {
         let (id, is_resumed) = self.plan_backup(options).await?;
         let revision = check_whole(stores, &KeyRange::ALL).await?.revision;
+        self.take_for(&options.origin.cluster_id).await?;
         // A second `started` would hide that a pruning has dropped the backup, and is about to delete its chunks.
         if !is_resumed {
             self.put_started(id).await?;
         }
-        self.put_json(id, OWNER, &options.origin.cluster_id).await?;
         // One timestamp gives transactions their instant, so no write has to wait.
         let kind =
             if options.origin.keys == KeyMode::Txn.name() { Guarantee::PerRegion } else { options.guarantee };
@@ -129,10 +129,7 @@ impl<O: Objects> Repository<O> {
 
     /// Returns the id that [`Repository::create`] would use, and whether it would resume. It changes nothing.
     pub async fn plan_backup(&self, options: &CreateOptions) -> Result<(BackupId, bool)> {
-        // The backups of a second cluster would push those of the first one out of every retention.
-        if let Some(other) = self.cluster_id().await?.filter(|id| *id != options.origin.cluster_id) {
-            return Err(Error::OtherCluster(other));
-        }
+        self.check_owner(&options.origin.cluster_id).await?;
         let listing = self.list().await?;
         Ok(match (listing.complete.last().copied(), listing.unfinished.last().copied()) {
             (newest, Some(id)) if newest < Some(id) => (id, true),
@@ -144,27 +141,8 @@ impl<O: Objects> Repository<O> {
         })
     }
 
-    /// Returns the cluster of the backups, or of the changes that wait for their first one.
-    async fn cluster_id(&self) -> Result<Option<String>> {
-        if let Some(newest) = self.newest_manifest().await? {
-            return Ok(Some(newest.origin.cluster_id));
-        }
-        let listing = self.list().await?;
-        for id in listing.complete.union(&listing.unfinished) {
-            if let Some(owner) = unless_damaged(self.get_json(*id, OWNER).await)? {
-                return Ok(Some(owner));
-            }
-        }
-        for segment in self.segments().await? {
-            if let Some(content) = unless_damaged(self.segment(segment).await)? {
-                return Ok(Some(content.header.cluster_id));
-            }
-        }
-        Ok(None)
-    }
-
     /// Returns the newest manifest that is sound. Damage must neither prevent the next backup nor let another cluster in.
-    async fn newest_manifest(&self) -> Result<Option<Manifest>> {
+    pub(crate) async fn newest_manifest(&self) -> Result<Option<Manifest>> {
         for id in self.list().await?.complete.into_iter().rev() {
             if let Some(manifest) = unless_damaged(self.manifest(id).await)? {
                 return Ok(Some(manifest));

@@ -15,7 +15,7 @@ use crate::{
     error::unless_damaged,
     limits::SWEEP_ATTEMPTS_MAX,
     repository::{
-        CUT, MANIFEST, OWNER, STARTED,
+        CUT, MANIFEST, STARTED,
         claim::{Claim, Holder},
         manifest::Chunk,
         name_of,
@@ -144,8 +144,7 @@ impl<O: Objects> Repository<O> {
             }
             // The manifest goes last, so that a backup that is half removed never looks unfinished. One that was written
             // since the plan stays.
-            for part in
-                [CUT, OWNER, STARTED].into_iter().chain((!pruning.dropped.contains(id)).then_some(MANIFEST))
+            for part in [CUT, STARTED].into_iter().chain((!pruning.dropped.contains(id)).then_some(MANIFEST))
             {
                 self.objects.delete(&name_of(*id, part)).await?;
             }
@@ -156,6 +155,7 @@ impl<O: Objects> Repository<O> {
         self.delete_all(unused.keys().cloned()).await?;
         pruned.segment_count = self.prune_changes().await?;
         self.drop_orphaned_marks().await?;
+        self.disown_if_empty().await?;
         // Last, because a full disk takes no mark.
         for verified in &pruning.failed {
             self.mark(verified).await?;

@@ -34,7 +34,9 @@ impl<O: Objects> Repository<O> {
         source: &impl Source,
         progress: &Progress,
     ) -> Result<Infallible> {
-        self.plan_backup(&source.options()).await?;
+        let cluster_id = source.options().origin.cluster_id;
+        self.check_owner(&cluster_id).await?;
+        self.take_for(&cluster_id).await?;
         let mut known = self.last_intact(source.feed_id()).await?;
         loop {
             let after = match known.take() {

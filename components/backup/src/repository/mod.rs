@@ -1,7 +1,7 @@
 //! The repository: the objects of all backups of one cluster (docs/internals/backup.md).
 //!
 //! ```text
-//!  backups/ID/started    backups/ID/owner    backups/ID/cut    backups/ID/manifest    backups/ID/CLAIM    chunks/ID/SHA256
+//!  owners/CLUSTER    backups/ID/started    backups/ID/cut    backups/ID/manifest    backups/ID/CLAIM    chunks/ID/SHA256
 //! ```
 //!
 //! - **B1** The manifest is written last, under a claim, and only if all its chunks exist and its ranges have no gap.
@@ -19,6 +19,7 @@ pub(crate) mod id;
 pub(crate) mod key;
 pub(crate) mod manifest;
 mod object;
+mod owner;
 pub(crate) mod repair;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -36,8 +37,6 @@ use crate::{
 
 /// The object with which a backup begins. It has no content, and without a key no bytes.
 pub(crate) const STARTED: &str = "started";
-/// The id of a backup's cluster, for the time in which it has no readable manifest.
-pub(crate) const OWNER: &str = "owner";
 /// The cut of an unfinished backup, which a repeated command continues while its pins live.
 pub(crate) const CUT: &str = "cut";
 pub(crate) const MANIFEST: &str = "manifest";

@@ -239,9 +239,7 @@ fn every_missing_cut_changed_or_swapped_object_is_found() -> Result<()> {
     write(&cluster, 0..1, 8, 2);
     block_on(create(objects.clone(), &cluster))?;
     let sound = objects.0.borrow().clone();
-    // No restore reads the owner, and backups of format 3 have none.
-    let filled: Vec<_> =
-        sound.iter().filter(|(name, bytes)| !bytes.is_empty() && !name.ends_with("/owner")).collect();
+    let filled: Vec<_> = sound.iter().filter(|(_, bytes)| !bytes.is_empty()).collect();
     assert!(filled.len() > 4 && verify(&objects).damage.is_empty());
     for (at, (name, bytes)) in filled.iter().enumerate() {
         let mut flipped = bytes.to_vec();

@@ -2,6 +2,10 @@
 
 use backup::State;
 
+use std::pin::pin;
+
+use futures::future::{join, maybe_done};
+
 use super::*;
 
 /// Returns three backups, each with a chunk of its own.
@@ -85,11 +89,35 @@ fn another_cluster_is_kept_out_and_never_pushes_a_backup_out() -> Result<()> {
     flip_manifest(&all[0]);
     assert!(matches!(intrude(), Err(Error::OtherCluster(_))));
     // Backups of format 3 have no owner.
-    objects.0.borrow_mut().retain(|name, _| !name.ends_with("/owner"));
+    objects.0.borrow_mut().retain(|name, _| !name.starts_with("owners/"));
     intrude()?;
     all.iter().for_each(flip_manifest);
     block_on(prune(objects.clone(), KEEP_ONE))?;
     assert_eq!(ids(&objects)[..3], all);
+    Ok(())
+}
+
+#[test]
+fn of_two_clusters_that_begin_together_at_most_one_gets_the_repository() -> Result<()> {
+    let (cluster, progress) = (MemCluster::default(), Progress::default());
+    let other =
+        CreateOptions { origin: Origin { cluster_id: "1".to_owned(), ..Origin::default() }, ..options() };
+    for head_start in 0..20 {
+        let objects = MemObjects::default();
+        let repository = Repository::new(objects.clone());
+        let mut first = pin!(maybe_done(create(objects.clone(), &cluster)));
+        for _ in 0..head_start {
+            first.as_mut().now_or_never();
+        }
+        let ((), second) = block_on(join(first.as_mut(), repository.create(&cluster, &other, &progress)));
+        let ends = [first.take_output().expect("it has ended"), second];
+        assert!(ends.iter().any(|it| matches!(it, Err(Error::OtherCluster(_)))), "{head_start}: {ends:?}");
+
+        // A pruning that leaves nothing frees the repository.
+        objects.0.borrow_mut().retain(|name, _| !name.ends_with("/manifest"));
+        block_on(prune(objects, Retention { drops_unfinished: true, ..KEEP_ONE }))?;
+        block_on(repository.create(&cluster, &other, &progress))?;
+    }
     Ok(())
 }
 
