@@ -367,3 +367,17 @@ async fn requests_that_wait_for_placement_end_at_their_deadline() {
     }
     assert_eq!(started.elapsed().as_secs(), 20);
 }
+
+#[tokio::test]
+async fn a_client_learns_of_a_store_that_joins_later() {
+    let cluster = Cluster::start(1, &[""]).await;
+    let retry = RetryPolicy {
+        backoffs_max: 1_000,
+        operation_timeout: Duration::from_secs(60),
+        ..RetryPolicy::default()
+    };
+    let client = connect(&cluster, retry).await;
+    cluster.serve(StoreId(2), ([127, 0, 0, 1], 0).into()).await;
+    cluster.state().retired.insert(StoreId(1));
+    client.put("a", "1").await.expect("the new store knows the region");
+}

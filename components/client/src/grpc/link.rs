@@ -208,6 +208,7 @@ impl Link {
 
     /// Records a new connection, and returns the stream of its requests.
     fn go_up(self: &Arc<Link>, channel: &Channel) -> Requests {
+        self.is_misdirected.store(false, Ordering::Relaxed);
         let generation = self.change(|inner, _| {
             inner.state = LinkState::Up(channel.clone());
             inner.generation

@@ -63,6 +63,7 @@ pub(crate) struct Driver {
     options: Options,
     clock: Clock,
     placement: Arc<Placement>,
+    first_endpoints: Arc<[String]>,
     timestamps: Timestamps,
     routing: Arc<Routing>,
     stores: RwLock<BTreeMap<StoreId, Vec<Arc<Link>>>>,
@@ -135,11 +136,12 @@ impl Driver {
         let joined = Placement::join(addresses, options.credentials.clone()).await;
         let placement = joined.map_err(|reason| Error::TimedOutBeforeSending(Cause::Placement(reason)))?;
         options.retry.has_sessions &= placement.allows_sessions;
-        let (clock, placement) = (Clock(Instant::now()), Arc::new(placement));
+        let clock = Clock(Instant::now());
         Ok(Driver {
             options,
             clock,
             routing: Routing::new(Arc::clone(&placement), clock),
+            first_endpoints: placement.endpoints(),
             placement,
             timestamps: Timestamps::default(),
             stores: RwLock::default(),
@@ -156,6 +158,7 @@ impl Driver {
         Driver {
             options: self.options.clone(),
             placement: Arc::clone(&self.placement),
+            first_endpoints: Arc::clone(&self.first_endpoints),
             timestamps: Timestamps::default(),
             routing: Arc::clone(&self.routing),
             stores: RwLock::default(),
@@ -207,9 +210,9 @@ impl Driver {
         self.options.retry
     }
 
-    /// Returns every known address of the cluster.
+    /// Returns the addresses that the cluster had when the client connected.
     pub(crate) fn endpoints(&self) -> &[String] {
-        self.placement.endpoints()
+        &self.first_endpoints
     }
 
     /// Returns the region that holds a key, as placement knows it.

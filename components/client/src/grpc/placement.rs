@@ -4,7 +4,10 @@ use std::{
     collections::BTreeMap,
     ops::Range,
     pin::pin,
-    sync::atomic::{AtomicUsize, Ordering},
+    sync::{
+        Arc, Weak,
+        atomic::{AtomicUsize, Ordering},
+    },
     time::Duration,
 };
 
@@ -21,7 +24,7 @@ use proto::{
     pdpb::{self, pd_client::PdClient},
 };
 use tokio::time::sleep;
-use tonic::{Status, transport::Channel};
+use tonic::{Code, Status, transport::Channel};
 use types::{ClusterId, KeyMode, KeyRange, PeerIdentity, Region, RegionId, SessionStamp, StoreId};
 
 use crate::{core::Position, limits};
@@ -31,6 +34,9 @@ const GREETING_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The wait for the other given addresses after the first answer. A later one of another cluster refuses each request.
 const SEEDS_WAIT: Duration = Duration::from_millis(100);
+
+/// The interval at which a client learns new stores and addresses.
+const MEMBERS_INTERVAL: Duration = Duration::from_secs(10);
 
 type Members = tonic::Response<pdpb::GetMembersResponse>;
 
@@ -53,8 +59,10 @@ pub(super) struct Placement {
     pub(super) allows_sessions: bool,
     pub(super) key_mode: KeyMode,
     cluster_id: ClusterId,
-    /// Addresses that can be asked, beginning with the given ones.
-    endpoints: Vec<String>,
+    /// The given addresses.
+    seeds: Vec<String>,
+    /// Addresses that can be asked: the given ones, and then those of the members.
+    endpoints: Mutex<Arc<[String]>>,
     /// The place of the endpoint that has answered last.
     current: AtomicUsize,
     channels: Mutex<BTreeMap<String, (Channel, net::Meter)>>,
@@ -64,13 +72,14 @@ pub(super) struct Placement {
 
 impl Placement {
     /// Asks the given addresses for their cluster and its members. It refuses addresses of two clusters.
-    pub(super) async fn join(seeds: &[String], credentials: Credentials) -> Result<Placement, String> {
+    pub(super) async fn join(seeds: &[String], credentials: Credentials) -> Result<Arc<Placement>, String> {
         let mut placement = Placement {
             credentials,
             allows_sessions: true,
             key_mode: KeyMode::Raw,
             cluster_id: ClusterId(0),
-            endpoints: seeds.to_vec(),
+            seeds: seeds.to_vec(),
+            endpoints: Mutex::default(),
             current: AtomicUsize::new(0),
             channels: Mutex::default(),
             addresses: Mutex::default(),
@@ -84,18 +93,42 @@ impl Placement {
             .and_then(|name| KeyMode::named(name.as_bytes()))
             .unwrap_or_default();
         placement.cluster_id = ClusterId(check_header(members.header)?);
-        for url in members.members.into_iter().flat_map(|member| member.client_urls) {
-            let address = address_of(&url).to_owned();
-            if !placement.endpoints.contains(&address) {
-                placement.endpoints.push(address);
+        placement.learn(&members.members);
+        let placement = Arc::new(placement);
+        tokio::spawn(Placement::follow_members(Arc::downgrade(&placement)));
+        Ok(placement)
+    }
+
+    /// Runs as long as the client, which may outlive all stores that it began with.
+    async fn follow_members(placement: Weak<Placement>) {
+        loop {
+            sleep(MEMBERS_INTERVAL).await;
+            let Some(placement) = placement.upgrade() else { return };
+            let request = pdpb::GetMembersRequest { header: placement.header() };
+            let question = |mut client: PdClient<Channel>| async move { client.get_members(request).await };
+            if let Ok(answer) = placement.call(limits::PLACEMENT_TIMEOUT, question).await
+                && check_header(answer.header) == Ok(placement.cluster_id.0)
+            {
+                placement.learn(&answer.members);
             }
         }
-        Ok(placement)
+    }
+
+    fn learn(&self, members: &[pdpb::Member]) {
+        let mut endpoints = self.seeds.clone();
+        for url in members.iter().flat_map(|member| &member.client_urls) {
+            let address = address_of(url).to_owned();
+            if !endpoints.contains(&address) {
+                endpoints.push(address);
+            }
+        }
+        self.channels.lock().retain(|address, _| endpoints.contains(address));
+        *self.endpoints.lock() = endpoints.into();
     }
 
     /// Asks all endpoints at once. Returns the first one in their order that answers, with its answer.
     async fn greet_seeds(&self) -> Result<(usize, Members), String> {
-        let mut asking: FuturesUnordered<_> = (0..self.endpoints.len()).map(|at| self.greet(at)).collect();
+        let mut asking: FuturesUnordered<_> = (0..self.seeds.len()).map(|at| self.greet(at)).collect();
         let (mut answers, mut reason) = (BTreeMap::new(), "no address was given".to_owned());
         let mut others_wait = pin!(Fuse::terminated());
         while let Either::Left((Some(answer), _)) = select(asking.next(), &mut others_wait).await {
@@ -112,16 +145,15 @@ impl Placement {
         let cluster_of = |members: &Members| members.get_ref().header.as_ref().map_or(0, |it| it.cluster_id);
         let (first, members) = answers.pop_first().ok_or(reason)?;
         match answers.iter().find(|(_, other)| cluster_of(other) != cluster_of(&members)) {
-            Some((at, _)) => Err(format!(
-                "{} and {} belong to different clusters",
-                self.endpoints[first], self.endpoints[*at]
-            )),
+            Some((at, _)) => {
+                Err(format!("{} and {} belong to different clusters", self.seeds[first], self.seeds[*at]))
+            }
             None => Ok((first, members)),
         }
     }
 
     async fn greet(&self, at: usize) -> Result<(usize, Members), String> {
-        let address = &self.endpoints[at];
+        let address = &self.seeds[at];
         self.channel(address)?;
         // The lookup takes the resolver's own time. The connection reports its failure.
         drop(net::resolve(address_of(address)).await);
@@ -136,8 +168,8 @@ impl Placement {
     }
 
     /// Returns every known address that answers requests to placement.
-    pub(super) fn endpoints(&self) -> &[String] {
-        &self.endpoints
+    pub(super) fn endpoints(&self) -> Arc<[String]> {
+        self.endpoints.lock().clone()
     }
 
     /// Returns the region at a position, and some of the regions after it.
@@ -177,10 +209,11 @@ impl Placement {
     pub(super) async fn is_led_elsewhere(&self, region_id: RegionId, silent: StoreId) -> bool {
         let request =
             pdpb::GetRegionByIdRequest { header: self.header(), region_id: region_id.0, need_buckets: false };
-        let (first, count) = (self.current.load(Ordering::Relaxed), self.endpoints.len());
+        let endpoints = self.endpoints();
+        let (first, count) = (self.current.load(Ordering::Relaxed), endpoints.len());
         let avoided = self.addresses.lock().get(&silent).cloned();
         for at in (first..first + count).map(|at| at % count) {
-            let address = &self.endpoints[at];
+            let address = &endpoints[at];
             let question =
                 |mut client: PdClient<Channel>| async move { client.get_region_by_id(request).await };
             if avoided.as_deref() != Some(address_of(address))
@@ -320,11 +353,11 @@ impl Placement {
     where
         F: Future<Output = Result<tonic::Response<T>, Status>>,
     {
-        let first = self.current.load(Ordering::Relaxed);
+        let (first, endpoints) = (self.current.load(Ordering::Relaxed), self.endpoints());
         let mut reason = "no address was given".to_owned();
-        for step in 0..self.endpoints.len() {
-            let at = (first + step) % self.endpoints.len();
-            match self.call_at(&self.endpoints[at], time_max, &question).await {
+        for step in 0..endpoints.len() {
+            let at = (first + step) % endpoints.len();
+            match self.call_at(&endpoints[at], time_max, &question).await {
                 Ok(response) => {
                     self.current.store(at, Ordering::Relaxed);
                     return Ok(response.into_inner());
@@ -349,6 +382,10 @@ impl Placement {
         match meter.timeout(time_max, Box::pin(question(client))).await {
             Some(Ok(response)) => Ok(response),
             Some(Err(status)) if std::error::Error::source(&status).is_none() => {
+                // Another cluster answers. A new connection looks the name up again.
+                if status.code() == Code::FailedPrecondition {
+                    self.channels.lock().remove(address);
+                }
                 Err(format!("{address}: {}", status.message()))
             }
             Some(Err(status)) => Err(format!("{address}: {}", innermost(&status))),

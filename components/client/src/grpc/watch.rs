@@ -133,7 +133,8 @@ async fn open(
     turn: usize,
     request: WatchRequest,
 ) -> Result<Streaming<WatchResponse>, Status> {
-    let address = &driver.endpoints()[turn % driver.endpoints().len()];
+    let endpoints = driver.placement.endpoints();
+    let address = &endpoints[turn % endpoints.len()];
     let limits = net::Limits { ping_interval: PING_INTERVAL, ..net::Limits::default() };
     let dialed = driver.options.credentials.dial(address, &limits).await;
     let (channel, _) = dialed.map_err(|error| Status::from_error(Box::new(error)))?;

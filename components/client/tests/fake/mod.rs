@@ -76,6 +76,8 @@ pub struct State {
     /// The number of regions that placement was asked for.
     pub lookup_count: usize,
     pub is_placement_silent: bool,
+    /// Stores that look up no regions.
+    pub retired: BTreeSet<StoreId>,
     pub last_timestamp: i64,
     /// The answers to numbered writes, by client and number.
     pub answers: BTreeMap<(u64, u64), Outcome>,
@@ -113,7 +115,7 @@ impl Cluster {
         let service = Server::builder()
             .initial_stream_window_size(16 << 20)
             .initial_connection_window_size(16 << 20)
-            .add_service(PdServer::new(placement::Placement { cluster: self.clone() }))
+            .add_service(PdServer::new(placement::Placement { id, cluster: self.clone() }))
             .add_service(TikvServer::new(store::Store { id, cluster: self.clone() }))
             .serve_with_incoming(incoming);
         tokio::spawn(service);

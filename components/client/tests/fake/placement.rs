@@ -10,6 +10,7 @@ use types::{Region, StoreId};
 use super::{CLUSTER_ID, Cluster, Reply, State};
 
 pub struct Placement {
+    pub id: StoreId,
     pub cluster: Cluster,
 }
 
@@ -77,6 +78,9 @@ macro_rules! unused {
                 self.hang_if_silent().await;
                 let request = request.into_inner();
                 let mut state = self.cluster.state();
+                if state.retired.contains(&self.id) {
+                    return Err(tonic::Status::unavailable("the store is retired"));
+                }
                 state.lookup_count += 1;
                 let mut regions: Vec<_> = state.regions.iter().collect();
                 regions.sort_by_key(|region| &region.range.start_key);
