@@ -102,6 +102,16 @@ impl Guard {
             Some(rule) => self.caller.check_call(request.uri().path(), rule),
             None => Err(self.caller.refuse_unknown(request.uri().path())),
         };
+        // This comes first, because a client gives up after a denial, but here must ask another store.
+        if let Some((meant, ident)) = request.headers().get(proto::CLUSTER_ID).zip(self.state.ident())
+            && *meant != HeaderValue::from(ident.cluster_id.0)
+        {
+            let own = self.cluster_id();
+            let [meant, own] =
+                [Some(meant), own.as_ref()].map(|id| id.and_then(|it| it.to_str().ok()).unwrap_or("?"));
+            let text = types::OtherCluster { meant, own }.to_string();
+            return Some(Status::failed_precondition(text).into_http());
+        }
         if let Err(status) = permitted {
             let code = if rule.is_some() { StatusCode::FORBIDDEN } else { StatusCode::NOT_FOUND };
             let is_grpc = request.method() == Method::POST;
@@ -110,13 +120,6 @@ impl Guard {
             } else {
                 (code, format!("{}\n", status.message())).into_response()
             });
-        }
-        if let Some((meant, own)) = request.headers().get(proto::CLUSTER_ID).zip(self.cluster_id())
-            && *meant != own
-        {
-            let [meant, own] = [meant, &own].map(|id| id.to_str().unwrap_or("?"));
-            let text = types::OtherCluster { meant, own }.to_string();
-            return Some(Status::failed_precondition(text).into_http());
         }
         if self.connection.admits(caller_kind_of(request.method(), request.uri().path())) {
             return None;
