@@ -8,6 +8,7 @@ use futures::{StreamExt, stream};
 use prost::Message;
 use proto::{
     kvrpcpb::{self as kv, RawBatchGetRequest, RawScanRequest},
+    pdpb::{QueryRegionRequest, pd_client::PdClient},
     tikvpb::{
         BatchCommandsRequest,
         batch_commands_request::{Request, request::Cmd},
@@ -99,6 +100,26 @@ async fn idle_streams_keep_no_memory_of_their_large_answers() -> Result<()> {
             let requests = stream::iter([message.clone()]).chain(stream::pending());
             let mut answers = store.batch_commands(requests).await?.into_inner();
             ensure!(answers.message().await?.is_some_and(|it| it.encoded_len() > 20 << 20), "no values");
+            streams.push(answers);
+        }
+        Ok(streams)
+    };
+    Watch::start(&cluster).await?.during(&cluster, read_and_stay).await.map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn idle_streams_keep_no_memory_of_their_routes() -> Result<()> {
+    let cluster = small_stores(1).await?;
+    cluster.split_at(&Vec::from_iter((0..400).map(|number| format!("{number:04}").repeat(2_000)))).await?;
+    let keys = (1..=400).map(|number| format!("{number:04}").into()).collect();
+    let message = QueryRegionRequest { keys, ..QueryRegionRequest::default() };
+    let mut store = PdClient::new(cluster.channel(0).await?).max_decoding_message_size(usize::MAX);
+    let read_and_stay = async {
+        let mut streams = Vec::new();
+        for _ in 0..90 {
+            let requests = stream::iter([message.clone()]).chain(stream::pending());
+            let mut answers = store.query_region(requests).await?.into_inner();
+            ensure!(answers.message().await?.is_some_and(|it| it.encoded_len() > 6 << 20), "no routes");
             streams.push(answers);
         }
         Ok(streams)

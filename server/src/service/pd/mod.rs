@@ -33,6 +33,7 @@ use self::{
 };
 use crate::{
     access::{Caller, audited},
+    listener::{Encoded, Unbuffered},
     service::{
         deadline::time_of,
         limits::{QUERY_ROUNDS_MAX, REGION_QUERIES_MAX, SCATTER_TIMEOUT, SPLIT_TIMEOUT},
@@ -82,7 +83,7 @@ pub(crate) fn check_cluster(running: &Running, header: Option<&pdpb::RequestHead
 #[tonic::async_trait]
 impl pd_server::Pd for Pd {
     type TsoStream = Answers<pdpb::TsoResponse>;
-    type QueryRegionStream = Answers<pdpb::QueryRegionResponse>;
+    type QueryRegionStream = stream::Empty<Result<pdpb::QueryRegionResponse, Status>>;
 
     async fn get_members(
         &self,
@@ -191,10 +192,10 @@ impl pd_server::Pd for Pd {
                 Ok(None) => return None,
                 Err(status) => return Some((Err(status), (state, requests))),
             };
-            let answer = query(&state, request).await;
+            let answer = query(&state, request).await.and_then(|answer| Encoded::of(&answer));
             Some((answer, (state, requests)))
         });
-        Ok(Response::new(Box::pin(until_error(answers))))
+        Ok(Unbuffered::response(Box::pin(answers)))
     }
 
     async fn get_store(&self, request: Request<pdpb::GetStoreRequest>) -> Reply<pdpb::GetStoreResponse> {
