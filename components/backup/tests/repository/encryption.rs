@@ -58,7 +58,8 @@ fn a_key_that_does_not_fit_is_named_from_the_first_object_on_and_despite_damage(
         let repository = open(&objects, own)?;
         let mut create = Box::pin(repository.create(&cluster, &options, &progress));
         while create.as_mut().now_or_never().is_none() {
-            assert!(objects.0.borrow().is_empty() || is_named());
+            // The owner's mark is the same under every key, so it decides none.
+            assert!(objects.0.borrow().keys().all(|name| name.starts_with("owners/")) || is_named());
         }
         flip(&objects, "manifest");
         assert!(is_named());

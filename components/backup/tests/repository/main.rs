@@ -114,6 +114,12 @@ fn flip(objects: &MemObjects, part: &str) {
     *bytes = [&[bytes[0] ^ 1], &bytes[1..]].concat().into();
 }
 
+fn take_last_chunk(objects: &MemObjects) -> (String, Bytes) {
+    let mut objects = objects.0.borrow_mut();
+    let name = objects.keys().rfind(|name| name.starts_with("chunks/")).expect("there is one").clone();
+    objects.remove_entry(&name).expect("it is listed")
+}
+
 /// Kills a restore as soon as it has changed a key.
 fn interrupt_restore(objects: &MemObjects, target: &MemCluster, options: RestoreOptions) {
     let (repository, before) = (Repository::new(objects.clone()), target.pairs.borrow().clone());
@@ -264,8 +270,9 @@ fn every_missing_cut_changed_or_swapped_object_is_found() -> Result<()> {
 fn a_backup_reuses_no_chunk_that_is_missing_or_cut() -> Result<()> {
     let (objects, cluster) = (MemObjects::default(), filled());
     block_on(create(objects.clone(), &cluster))?;
-    objects.0.borrow_mut().pop_last();
-    objects.0.borrow_mut().values_mut().next_back().expect("a chunk").truncate(9);
+    take_last_chunk(&objects);
+    let (name, bytes) = take_last_chunk(&objects);
+    objects.0.borrow_mut().insert(name, bytes.slice(..9));
     let id = block_on(create(objects.clone(), &cluster))?.manifest.id;
     let damage = verify(&objects).damage;
     assert!(damage.len() == 2 && damage.iter().all(|damage| !damage.backups.contains(&id)), "{damage:?}");

@@ -1,9 +1,8 @@
 //! The backups that a pruning keeps.
 
-use backup::State;
-
 use std::pin::pin;
 
+use backup::State;
 use futures::future::{join, maybe_done};
 
 use super::*;
@@ -64,7 +63,7 @@ fn the_newest_sound_backup_stays_under_every_rule() -> Result<()> {
 #[test]
 fn without_a_sound_backup_nothing_is_removed() -> Result<()> {
     let (objects, _, all) = three()?;
-    objects.0.borrow_mut().pop_last();
+    take_last_chunk(&objects);
     all[..2].iter().for_each(|id| flip(&objects, &format!("chunks/{id}")));
     let before = objects.0.borrow().clone();
     assert!(matches!(block_on(prune(objects.clone(), KEEP_ONE)), Err(Error::NoSoundBackup)));
