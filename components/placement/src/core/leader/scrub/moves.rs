@@ -70,7 +70,8 @@ impl Scrubber<'_> {
     /// Returns whether equal rows suffice for a move. Damage that a cache hides does not reach a new replica, so a move that
     /// writes one for each that it drops leaves no fewer intact ones.
     pub(super) fn may_skip_files(&self, operation_id: u64, region: &Region, members: &[PeerId]) -> bool {
-        let goal = self.cluster.operations.find(operation_id).map_or(&[][..], |it| it.goal.peers()); // A new placement leader finds the move's replicas as learners. Only those that an operator has asked for may be old.
+        let goal = self.cluster.operations.find(operation_id).map_or(&[][..], |it| it.goal.peers());
+        // A new placement leader finds the move's replicas as learners. Only those that an operator has asked for may be old.
         let is_old = |peer: &&PeerIdentity| {
             peer.role != PeerRole::Learner || self.cluster.learners.of(region.id).contains(&peer.store_id)
         };
