@@ -102,7 +102,7 @@ impl Guard {
             Some(rule) => self.caller.check_call(request.uri().path(), rule),
             None => Err(self.caller.refuse_unknown(request.uri().path())),
         };
-        // This comes first, because a client gives up after a denial, but here must ask another store.
+        // This comes first: a client does not retry after a denial, and here it must ask another store.
         if let Some((meant, ident)) = request.headers().get(proto::CLUSTER_ID).zip(self.state.ident())
             && *meant != HeaderValue::from(ident.cluster_id.0)
         {
