@@ -5,6 +5,7 @@ use std::{fs, path::Path, time::Instant};
 use anyhow::{Context, Result, ensure};
 use client::KeyRange;
 use proto::{
+    admin::{ClusterStatusRequest, admin_client::AdminClient},
     kvrpcpb::{self, RawPutRequest},
     tikvpb::tikv_client::TikvClient,
 };
@@ -298,6 +299,23 @@ async fn changes_and_refusals_are_audited_and_no_secret_leaks() -> Result<()> {
     texts.push(cluster.sheaf_as("client", "status", 2).await?.error);
     for secret in key.lines().chain(["planted", "706c616e746564"]) {
         assert_eq!(texts.iter().find(|text| text.contains(secret)), None, "{secret}");
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_caller_without_a_role_learns_that_it_has_reached_another_cluster_but_not_which() -> Result<()> {
+    let cluster = start(1).await?;
+    cluster.cert("operator revoked")?;
+    cluster.sheaf("role revoke revoked --yes", 0).await?;
+    for name in ["revoked", "nobody"] {
+        let mut request = tonic::Request::new(ClusterStatusRequest::default());
+        request.metadata_mut().insert(proto::CLUSTER_ID, 5.into());
+        let answer = AdminClient::new(channel(&cluster, name, 0)?).cluster_status(request).await;
+        let refusal = answer.err().context("it is answered")?;
+        assert_eq!(refusal.code(), Code::FailedPrecondition, "{name}");
+        assert_eq!(refusal.message(), types::OtherCluster { meant: "5", own: "?" }.to_string(), "{name}");
+        assert!(!refusal.metadata().contains_key(proto::CLUSTER_ID), "{name}");
     }
     Ok(())
 }

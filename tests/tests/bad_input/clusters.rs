@@ -106,8 +106,8 @@ async fn requests_and_lanes_for_another_cluster_are_refused() -> Result<()> {
         ..kvrpcpb::RawPutRequest::default()
     };
     let mut data = TikvClient::new(channel.clone());
-    let refused = data.raw_put(put(wrong_id)).await?.into_inner();
-    assert!(refused.error.contains(&format!("cluster {wrong_id}")), "{refused:?}");
+    let refused = data.raw_put(put(wrong_id)).await?.into_inner().region_error.unwrap_or_default();
+    assert!(refused.message.contains(&format!("cluster {wrong_id}")), "{refused:?}");
     assert_eq!(data.raw_put(put(own_id)).await?.into_inner(), kvrpcpb::RawPutResponse::default());
 
     let open =
