@@ -74,6 +74,8 @@ pub struct KvStats {
     /// True if it has left a part out, because the device had no room to rewrite that.
     pub lacked_room: bool,
     pub written: Written,
+    /// The age of the oldest snapshot that is held, in whole seconds.
+    pub oldest_snapshot: Duration,
 }
 
 /// The bytes that an engine has written to files since it opened.
@@ -176,6 +178,9 @@ pub trait KvEngine: Send + Sync {
     /// synced. The files stay.
     fn ingest(&self, names: &[String]) -> Result<()>;
 
+    /// Creates an empty spool on the engine's device.
+    fn spool(&self) -> Result<Box<dyn Spool>>;
+
     /// Returns the bytes that this engine's files take.
     fn disk_bytes(&self) -> u64;
 
@@ -211,6 +216,15 @@ pub trait FileReader: Send {
     /// Reads about `bytes_max` of a range from the device, and checks their checksums. Returns the key at which to go on, unless
     /// the range has ended.
     fn verify(&mut self, start_key: &[u8], end_key: &[u8], bytes_max: usize) -> Result<Option<Vec<u8>>>;
+}
+
+/// A temporary file with groups of pairs. Dropping it or a restart deletes it, and its failures never poison the engine.
+pub trait Spool: Send {
+    /// Appends a group.
+    fn push(&mut self, pairs: &[(Bytes, Bytes)]) -> Result<()>;
+
+    /// Returns a group that was pushed. The first one is at zero.
+    fn get(&self, at: usize) -> Result<Vec<(Bytes, Bytes)>>;
 }
 
 /// The state of the data at one moment.

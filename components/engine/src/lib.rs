@@ -21,7 +21,8 @@ pub mod mem;
 pub use entry_run::EntryRun;
 pub use error::{DiskAction, Error, Result, TOO_MANY_FILES};
 pub use kv::{
-    FileReader, KvBatch, KvEngine, KvOp, KvSnapshot, KvStats, Pace, Reclaim, StagedFile, Visit, Written,
+    FileReader, KvBatch, KvEngine, KvOp, KvSnapshot, KvStats, Pace, Reclaim, Spool, StagedFile, Visit,
+    Written,
 };
 pub use lifecycle::{BornRegion, EndedPeer, LifecycleChange, LifecycleRecord};
 pub use log::{LogBatch, LogEngine, LogWrite, RaftState, StoreIdent};

@@ -77,6 +77,7 @@ metrics! {
 
     READ_CACHE_HITS = "sheaf_read_cache_hits_total", Counter, [], "Reads that were first attempted from memory, without disk I/O.";
     READ_CACHE_MISSES = "sheaf_read_cache_misses_total", Counter, [], "Reads that went to a disk reader, because the block cache lacked their data or many deleted keys were in their way.";
+    KV_OLDEST_SNAPSHOT_SECONDS = "sheaf_kv_oldest_snapshot_seconds", Gauge, [], "Age of the oldest snapshot of the KV engine, which keeps replaced values on the disk. A backup holds one while it runs.";
     KV_LEVEL0_FILES = "sheaf_kv_level0_files", Gauge, [], "Files in level 0 of the KV engine. From 20 on, writes are slowed.";
     KV_WRITE_STALL_SECONDS = "sheaf_kv_write_stall_seconds_total", Counter, [], "Time for which the KV engine has stalled writes, because its compactions or flushes were behind.";
     KV_DAMAGED_READS = "sheaf_kv_damaged_reads_total", Counter, [], "Reads that have found corrupt data on this store.";

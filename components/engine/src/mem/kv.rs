@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, ops::Bound, sync::Arc};
 use bytes::Bytes;
 
 use super::{DiskState, Draw, Fault, MemDisk, flip_bit, injected};
-use crate::{DiskAction, Error, KvBatch, KvEngine, KvOp, KvSnapshot, Result, StagedFile, Visit};
+use crate::{DiskAction, Error, KvBatch, KvEngine, KvOp, KvSnapshot, Result, Spool, StagedFile, Visit};
 
 /// A handle of the KV.
 pub(super) struct MemKv {
@@ -75,7 +75,12 @@ impl KvEngine for MemKv {
     fn snapshot(&self) -> Box<dyn KvSnapshot> {
         let state = self.disk.lock();
         let rows = self.check(&state).ok().map(|()| Arc::clone(&state.kv.applied));
-        Box::new(MemSnapshot { rows, is_cold: state.is_cold, may_wait: true })
+        Box::new(MemSnapshot {
+            rows,
+            is_cold: state.is_cold,
+            may_wait: true,
+            token: Arc::clone(&state.snapshot_token),
+        })
     }
 
     fn flush(&self) -> Result<()> {
@@ -161,6 +166,11 @@ impl KvEngine for MemKv {
         state.counters.kv_ingests += 1;
         pairs.into_iter().for_each(|pairs| state.kv.ingest(pairs));
         Ok(())
+    }
+
+    fn spool(&self) -> Result<Box<dyn Spool>> {
+        self.check(&self.disk.lock())?;
+        Ok(Box::new(MemSpool { disk: self.disk.clone(), groups: Vec::new() }))
     }
 
     fn disk_bytes(&self) -> u64 {
@@ -276,11 +286,29 @@ impl Staged {
     }
 }
 
+struct MemSpool {
+    disk: MemDisk,
+    groups: Vec<Vec<(Bytes, Bytes)>>,
+}
+
+impl Spool for MemSpool {
+    fn push(&mut self, pairs: &[(Bytes, Bytes)]) -> Result<()> {
+        self.disk.lock().check_space(DiskAction::Stage)?;
+        self.groups.push(pairs.to_vec());
+        Ok(())
+    }
+
+    fn get(&self, at: usize) -> Result<Vec<(Bytes, Bytes)>> {
+        Ok(self.groups[at].clone())
+    }
+}
+
 /// A snapshot of the KV. It has no rows if its handle had already died.
 struct MemSnapshot {
     rows: Option<Rows>,
     is_cold: bool,
     may_wait: bool,
+    token: Arc<()>,
 }
 
 impl KvSnapshot for MemSnapshot {
@@ -306,7 +334,12 @@ impl KvSnapshot for MemSnapshot {
     }
 
     fn without_waiting(&self) -> Box<dyn KvSnapshot + '_> {
-        Box::new(MemSnapshot { rows: self.rows.clone(), may_wait: false, ..*self })
+        Box::new(MemSnapshot {
+            rows: self.rows.clone(),
+            may_wait: false,
+            token: Arc::clone(&self.token),
+            ..*self
+        })
     }
 }
 

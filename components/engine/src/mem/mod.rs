@@ -82,6 +82,8 @@ struct DiskState {
     free_bytes: u64,
     faults: Vec<Fault>,
     counters: MemCounters,
+    /// Each snapshot of the KV holds a clone.
+    snapshot_token: Arc<()>,
     log: LogLayers,
     kv: KvLayers,
 }
@@ -104,6 +106,7 @@ impl MemDisk {
             free_bytes: u64::MAX,
             faults: Vec::new(),
             counters: MemCounters::default(),
+            snapshot_token: Arc::default(),
             log: LogLayers::default(),
             kv: KvLayers::default(),
         };
@@ -139,6 +142,12 @@ impl MemDisk {
         let log = MemLog { disk: self.clone(), generation };
         let kv = MemKv { disk: self.clone(), generation };
         (Arc::new(log), Arc::new(kv))
+    }
+
+    /// Returns the number of snapshots of the KV that are held.
+    #[must_use]
+    pub fn snapshot_count(&self) -> usize {
+        Arc::strong_count(&self.lock().snapshot_token) - 1
     }
 
     /// Kills the store's process. Every handle is dead from now on.

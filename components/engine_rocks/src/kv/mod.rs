@@ -14,6 +14,7 @@ mod range_deletion;
 mod reclaim;
 mod snapshot;
 mod spans;
+mod spool;
 mod staged;
 mod throttle;
 mod uncached;
@@ -28,7 +29,7 @@ use std::{
 
 use bytes::Bytes;
 use engine::{
-    DiskAction, FileReader, KvBatch, KvEngine, KvSnapshot, KvStats, Pace, Reclaim, Result, StagedFile,
+    DiskAction, FileReader, KvBatch, KvEngine, KvSnapshot, KvStats, Pace, Reclaim, Result, Spool, StagedFile,
 };
 use parking_lot::Mutex;
 use rocksdb::{IngestExternalFileOptions, ReadOptions, ReadTier, WriteBatch, WriteOptions};
@@ -40,6 +41,7 @@ use self::{
     layers::Purpose,
     reclaim::Reclaimer,
     snapshot::{NoSnapshot, Snapshot},
+    spool::SpoolFile,
     staged::{Staging, folder_in, link_all, synced_paths},
     throttle::Throttle,
 };
@@ -259,6 +261,10 @@ impl KvEngine for RocksKv {
             Some(links) => self.add_files(links, true),
             None => self.ingest_files(paths),
         }
+    }
+
+    fn spool(&self) -> Result<Box<dyn Spool>> {
+        Ok(Box::new(self.stage(|staging| SpoolFile::create(staging.next_spool_path()))?))
     }
 
     fn disk_bytes(&self) -> u64 {

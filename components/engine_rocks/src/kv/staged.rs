@@ -32,6 +32,7 @@ pub(crate) struct Staging {
     options: Arc<rocksdb::Options>,
     health: Arc<Health>,
     writing: BTreeMap<String, Writing>,
+    spool_count: u64,
 }
 
 /// A file that is being written.
@@ -53,7 +54,8 @@ impl Staging {
     /// Returns the folder `staged` in `path`, and deletes the unfinished files of an earlier process.
     pub(crate) fn open(path: &Path, options: rocksdb::Options, health: Arc<Health>) -> Result<Staging> {
         let options = Arc::new(options);
-        let staging = Staging { path: folder_in(path), options, health, writing: BTreeMap::new() };
+        let staging =
+            Staging { path: folder_in(path), options, health, writing: BTreeMap::new(), spool_count: 0 };
         let open = || {
             fs::create_dir_all(&staging.path)?;
             for file in fs::read_dir(&staging.path)? {
@@ -134,6 +136,12 @@ impl Staging {
             if remove(&self.path_of(name, SYNCED))? { folder::sync_names(&self.path) } else { Ok(()) }
         };
         delete().map_err(|failure| self.failed(failure))
+    }
+
+    /// Returns a new path for a spool. It counts as unfinished, so a restart deletes it. No staged file's name has a `+`.
+    pub(crate) fn next_spool_path(&mut self) -> PathBuf {
+        self.spool_count += 1;
+        self.path_of(&format!("spool+{}", self.spool_count), UNFINISHED)
     }
 
     /// Completes a file, and makes it durable under its name.

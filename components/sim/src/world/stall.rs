@@ -17,7 +17,7 @@ use std::{
 
 use actor::{Now, Runnable};
 use bytes::Bytes;
-use engine::{KvBatch, KvEngine, KvSnapshot, Result, StagedFile};
+use engine::{KvBatch, KvEngine, KvSnapshot, Result, Spool, StagedFile};
 use parking_lot::Mutex;
 
 use super::{HostId, Rng, World, pool::Work, truth::Truth};
@@ -196,6 +196,10 @@ impl KvEngine for StallingKv {
 
     fn stage_list(&self) -> Result<Vec<StagedFile>> {
         self.0.stage_list()
+    }
+
+    fn spool(&self) -> Result<Box<dyn Spool>> {
+        self.0.spool()
     }
 
     fn stage_delete(&self, name: &str) -> Result<()> {

@@ -197,6 +197,7 @@ impl KvEngine for OwnVersion {
         fn stage_sync(name: &str) -> engine::Result<()>;
         fn stage_list() -> engine::Result<Vec<StagedFile>>;
         fn stage_delete(name: &str) -> engine::Result<()>;
+        fn spool() -> engine::Result<Box<dyn engine::Spool>>;
         fn ingest(names: &[String]) -> engine::Result<()>;
         fn disk_bytes() -> u64;
         fn free_bytes() -> u64;

@@ -143,6 +143,7 @@ impl Upkeep {
             );
         }
         metrics::gauge!(names::KV_LEVEL0_FILES).set(level0_count as f64);
+        metrics::gauge!(names::KV_OLDEST_SNAPSHOT_SECONDS).set(stats.oldest_snapshot.as_secs_f64());
         metrics::gauge!(names::KV_UNFLUSHED_BYTES).set(unflushed_bytes as f64);
         metrics::gauge!(names::KV_DISK_BYTES).set(kv_bytes as f64);
         metrics::gauge!(names::TRASH_BYTES).set(self.trash.size_bytes() as f64);

@@ -6,7 +6,7 @@ use std::sync::{
 };
 
 use bytes::Bytes;
-use engine::{KvBatch, KvEngine, KvSnapshot, KvStats, Result, StagedFile};
+use engine::{KvBatch, KvEngine, KvSnapshot, KvStats, Result, Spool, StagedFile};
 
 use crate::mortal::Fuse;
 
@@ -78,6 +78,10 @@ impl KvEngine for SlowKv {
 
     fn stage_list(&self) -> Result<Vec<StagedFile>> {
         self.engine.stage_list()
+    }
+
+    fn spool(&self) -> Result<Box<dyn Spool>> {
+        self.engine.spool()
     }
 
     fn stage_delete(&self, name: &str) -> Result<()> {

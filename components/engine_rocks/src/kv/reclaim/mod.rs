@@ -28,7 +28,7 @@ use std::{
     io,
     sync::{Arc, OnceLock, atomic::Ordering::Relaxed},
     thread::{self, JoinHandle},
-    time::{Duration, Instant},
+    time::{Duration, Instant, UNIX_EPOCH},
 };
 
 use engine::{DiskAction, Error, KvStats, Pace, Reclaim, Result};
@@ -144,7 +144,12 @@ impl Reclaimer {
 
     pub(super) fn stats(&self) -> KvStats {
         let State { asked, running, lacked_room, .. } = *self.work.state.lock();
-        KvStats { is_reclaiming: asked.max(running) == Some(Effort::All), lacked_room, ..KvStats::default() }
+        KvStats {
+            is_reclaiming: asked.max(running) == Some(Effort::All),
+            lacked_room,
+            oldest_snapshot: oldest_snapshot_age(&self.work.database.db),
+            ..KvStats::default()
+        }
     }
 }
 
@@ -349,4 +354,10 @@ impl Work {
 /// Returns the sequence number of the oldest snapshot, or the greatest one if there is none.
 fn oldest_snapshot(db: &Db) -> u64 {
     Some(db.property("rocksdb.oldest-snapshot-sequence")).filter(|it| *it > 0).unwrap_or(u64::MAX)
+}
+
+fn oldest_snapshot_age(db: &Db) -> Duration {
+    let now = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
+    let taken_at = Some(db.property("rocksdb.oldest-snapshot-time")).filter(|it| *it > 0);
+    Duration::from_secs(now.saturating_sub(taken_at.unwrap_or(now)))
 }
