@@ -35,7 +35,7 @@ pub(crate) enum Priority {
     #[default]
     Low,
     Normal,
-    /// A repair, or work for which an operator waits.
+    /// A repair, work for which an operator waits, or work that ends an overdue engine snapshot.
     Urgent,
 }
 

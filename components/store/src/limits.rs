@@ -637,6 +637,10 @@ pub(crate) const SAMPLE_STRIDE: u32 = 17;
 /// The sampled keys that are kept of one region.
 pub(crate) const SAMPLES_MAX: usize = 64;
 
+/// The age of an engine snapshot from which a transfer or a digest reads its remaining rows without a rest. The snapshot keeps
+/// the replaced values of all regions on the disk.
+pub(crate) const ENGINE_SNAPSHOT_OVERDUE: Duration = Duration::from_secs(20);
+
 /// Digests that wait for the scrubber. Each keeps an engine snapshot, and placement compares no more regions at a time.
 pub(crate) const DIGESTS_WAITING_MAX: usize = 32;
 

@@ -5,7 +5,7 @@ use types::{Digest, DigestCommand, Instant, WallTime};
 use xxhash_rust::xxh3::Xxh3;
 
 use super::{Applier, Parts};
-use crate::mail::Hashing;
+use crate::{limits::ENGINE_SNAPSHOT_OVERDUE, mail::Hashing};
 
 impl Applier {
     /// Hands the region's rows to the scrubber. The engine has all that is applied, which ends with the command.
@@ -29,6 +29,7 @@ impl Applier {
             },
             is_urgent,
             snapshot: Some(parts.kv.bulk_snapshot()),
+            overdue_at: parts.clock.monotonic() + ENGINE_SNAPSHOT_OVERDUE,
             files: parts.kv.file_reader().filter(|_| !skips_files),
             due_at: Instant::ZERO,
             unread: rows.ranges().cloned().collect(),

@@ -35,6 +35,15 @@ pub(crate) struct Scrubber {
 }
 
 impl Hashing {
+    /// Returns the time from which its slices follow each other without a rest.
+    fn urgent_at(&self) -> Instant {
+        match self.snapshot {
+            _ if self.is_urgent => Instant::ZERO,
+            Some(_) => self.overdue_at,
+            None => Instant::MAX,
+        }
+    }
+
     /// Hashes a slice of the rows, or then reads one from the files. Returns whether both are at their end.
     fn advance(&mut self) -> kv::Result<bool> {
         if let Some(snapshot) = self.snapshot.take() {
@@ -110,10 +119,13 @@ impl Worker for Scrubber {
             self.waiting.push_back(hashing);
         }
         assert!(self.waiting.len() <= DIGESTS_WAITING_MAX, "few digests hold an engine snapshot");
-        let is_urgent = self.waiting.iter().any(|hashing| hashing.is_urgent);
+        let is_urgent = self.waiting.iter().any(|hashing| hashing.urgent_at() <= now.monotonic);
         // An engine snapshot keeps the replaced values of all regions on the disk, so hashes go before equally urgent checks of files.
-        let first =
-            self.waiting.iter().enumerate().min_by_key(|(_, it)| (!it.is_urgent, it.snapshot.is_none()));
+        let first = self
+            .waiting
+            .iter()
+            .enumerate()
+            .min_by_key(|(_, it)| (now.monotonic < it.urgent_at(), it.snapshot.is_none()));
         let Some((at, _)) = first.filter(|_| is_urgent || self.next_slice <= now.monotonic) else { return };
         let Some(mut hashing) = self.waiting.remove(at) else { return };
         let has_ended = self.run_slice(&mut hashing);
@@ -128,7 +140,6 @@ impl Worker for Scrubber {
     }
 
     fn deadline(&self) -> Option<Instant> {
-        let is_urgent = self.waiting.iter().any(|hashing| hashing.is_urgent);
-        (!self.waiting.is_empty()).then_some(if is_urgent { Instant::ZERO } else { self.next_slice })
+        self.waiting.iter().map(|hashing| hashing.urgent_at().min(self.next_slice)).min()
     }
 }

@@ -88,6 +88,8 @@ pub(crate) struct Hashing {
     pub(crate) is_urgent: bool,
     /// `None` once all rows are hashed.
     pub(crate) snapshot: Option<Box<dyn KvSnapshot>>,
+    /// The time from which the rows are urgent, so that the snapshot ends.
+    pub(crate) overdue_at: Instant,
     /// The time by which the work so far has to be done, if the digest is to arrive in time.
     pub(crate) due_at: Instant,
     pub(crate) walk: Walk,

@@ -47,11 +47,31 @@ fn digests(cluster: &mut Cluster, began: u64) -> [Digest; 3] {
     assert_eq!(cluster.admin(FIRST, AdminAction::Digest(command)), Ok(()));
     assert_eq!(cluster.put(FIRST, "later", "1"), Ok(Outcome::Done));
     cluster.advance(WHILE);
-    cluster.take_digests().try_into().expect("each peer has one")
+    let mut digests = cluster.take_digests();
+    digests.sort_by_key(|digest| digest.peer_id);
+    digests.try_into().expect("each peer has one")
 }
 
 fn is_quarantined(cluster: &Cluster, store: StoreId) -> bool {
     cluster.status(store, RegionId::FIRST).expect("a peer lives there").is_quarantined
+}
+
+#[test]
+fn a_routine_digest_becomes_urgent_when_its_engine_snapshot_is_overdue() {
+    for (seconds, order) in [(10, [2, 1]), (25, [1, 2])] {
+        let mut cluster = Cluster::with_stores(1);
+        cluster.store(FIRST).raise_version(ClusterVersion::LATEST);
+        let regions = cluster.split_into(FIRST, 2);
+        cluster.hang(FIRST, "scrubber");
+        for (region_id, (began, is_urgent)) in regions.into_iter().zip([(1, false), (2, true)]) {
+            cluster.pass(Duration::from_secs(seconds));
+            let command = DigestCommand { began: WallTime(began), is_urgent, skips_files: false };
+            assert_eq!(cluster.admin_of(FIRST, region_id, AdminAction::Digest(command)), Ok(()));
+        }
+        cluster.resume(FIRST, "scrubber");
+        cluster.advance(WHILE);
+        assert_eq!(Vec::from_iter(cluster.take_digests().iter().map(|digest| digest.began.0)), order);
+    }
 }
 
 #[test]

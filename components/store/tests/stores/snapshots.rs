@@ -114,6 +114,44 @@ fn one_snapshot_suffices_however_many_entries_follow_it() {
 }
 
 #[test]
+fn a_slow_transfer_ends_its_engine_snapshot_if_the_disk_has_room() {
+    for has_room in [true, false] {
+        let mut cluster = Cluster::with_stores(3);
+        cluster.is_forgetful = true;
+        cluster.grow_to_three_voters();
+        cluster.cut(THIRD);
+        let keys = Vec::from_iter((0..100).map(|number| format!("key-{number:03}")));
+        for key in &keys {
+            assert_eq!(cluster.put(FIRST, key, &key.repeat(500)), Ok(Outcome::Done));
+        }
+        cluster.advance(Duration::from_secs(1));
+        if !has_room {
+            cluster.set_free_bytes(FIRST, store::Config::default().reserve_bytes + 100_000);
+        }
+        let (allowed, checksums) = (Rc::new(Cell::new(0)), Rc::new(RefCell::new(BTreeMap::new())));
+        let (limit, seen) = (Rc::clone(&allowed), Rc::clone(&checksums));
+        cluster.lose(move |_, _, message| {
+            let StoreMessage::Snapshot(SnapshotMessage::Chunk(chunk)) = message else { return false };
+            let first = *seen.borrow_mut().entry(chunk.number).or_insert((chunk.id, chunk.checksum));
+            assert_eq!(first, (chunk.id, chunk.checksum), "there is one transfer, whose chunks never change");
+            chunk.number > limit.get()
+        });
+        cluster.heal(THIRD);
+        let held_counts = [1, 2, 3, 4, 5].map(|number| {
+            allowed.set(number);
+            cluster.pass(Duration::from_secs(6));
+            cluster.disk(FIRST).0.snapshot_count()
+        });
+        assert_eq!(held_counts, if has_room { [1, 1, 1, 0, 0] } else { [1; 5] });
+
+        allowed.set(u64::MAX);
+        cluster.advance(Duration::from_secs(5));
+        assert!(checksums.borrow().len() >= 20);
+        assert!(keys.iter().all(|key| cluster.stored(THIRD, key) == cluster.stored(FIRST, key)));
+    }
+}
+
+#[test]
 fn a_cancelled_move_ends_its_transfer() {
     let mut cluster = Cluster::with_stores(3);
     put_many(&mut cluster, FIRST);

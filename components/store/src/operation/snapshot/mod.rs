@@ -20,6 +20,7 @@ mod install;
 mod queue;
 mod receive;
 mod send;
+mod source;
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -41,8 +42,10 @@ use self::{queue::Queue, receive::Receiving, send::Sending};
 use super::{Context, Host, Peers};
 use crate::{
     background::Background,
+    config::Config,
     damage::Damage,
     directory::RegionDirectory,
+    disk::reclaim::Reclaiming,
     health::state::own::OwnHealth,
     ledger::Ledger,
     mail::{SnapshotMail, SnapshotStage},
@@ -57,11 +60,13 @@ use crate::{
 parts! {
     background: Background,
     clock: dyn Clock,
+    config: Config,
     damage: Damage,
     health: OwnHealth,
     kv: dyn KvEngine,
     ledger: Ledger,
     directory: RegionDirectory,
+    reclaiming: Reclaiming,
     router: Router,
     views: Views,
 }
@@ -167,6 +172,7 @@ impl Worker for SnapshotWorker {
         self.resend(now);
         self.start_queued(now);
         self.pump(now);
+        self.spool_overdue(now);
         self.outbox.send(&*self.transport);
     }
 

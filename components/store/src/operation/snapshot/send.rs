@@ -1,21 +1,24 @@
-//! The sender of a snapshot reads one engine snapshot and sends a window of chunks at a time, while the region applies
+//! The sender of a snapshot reads one [state of the region](super::source) and sends a window of chunks at a time, while the region applies
 //! further entries.
 
 use std::collections::VecDeque;
 
 use engine::KvSnapshot;
-use kv::rows::{RegionRows, Slice, Walk};
+use kv::rows::{RegionRows, Walk};
 use raft::SnapshotOutcome;
 use types::{ConfigurationChange, Index, Instant, PeerIdentity, Reason, RegionId, StoreId};
 
-use super::SnapshotWorker;
+use super::{
+    SnapshotWorker,
+    source::{Source, SourceError},
+};
 use crate::{
     background::{Job, Priority},
     disk::codec::{ApplyState, RegionRow},
     ledger::{Account, Reservation},
     limits::{
-        SNAPSHOT_BURST, SNAPSHOT_BYTES_PER_SECOND, SNAPSHOT_CHUNK_BYTES, SNAPSHOT_RESEND_AFTER,
-        SNAPSHOT_STALL_MAX, SNAPSHOT_WINDOW_CHUNKS, SNAPSHOTS_MAX,
+        ENGINE_SNAPSHOT_OVERDUE, SNAPSHOT_BURST, SNAPSHOT_BYTES_PER_SECOND, SNAPSHOT_CHUNK_BYTES,
+        SNAPSHOT_RESEND_AFTER, SNAPSHOT_STALL_MAX, SNAPSHOT_WINDOW_CHUNKS, SNAPSHOTS_MAX,
     },
     mail::{OperationMail, SnapshotStage, Wanted},
     message::{SnapshotAck, SnapshotChunk, SnapshotHeader, SnapshotMessage, SnapshotStatus},
@@ -25,9 +28,9 @@ use crate::{
 pub(super) struct Sending {
     header: SnapshotHeader,
     is_repair: bool,
-    snapshot: Box<dyn KvSnapshot>,
-    /// The position at which the next chunk begins. It is done once the last chunk is sent.
-    walk: Walk,
+    source: Source,
+    /// The time from which the remaining chunks go to a spool; `None` once that has ended or failed.
+    spools_at: Option<Instant>,
     stage: SendStage,
     /// The last time at which the receiver made progress.
     moved_at: Instant,
@@ -42,8 +45,6 @@ pub(super) struct Sending {
 /// A chunk that was sent and is not acknowledged.
 struct Unacked {
     number: u64,
-    /// The position at which it begins.
-    start: Walk,
     bytes: u64,
 }
 
@@ -66,7 +67,7 @@ impl Sending {
     }
 
     pub(super) fn deadline(&self) -> Instant {
-        self.stalls_at().min(self.resend_at)
+        self.stalls_at().min(self.resend_at).min(self.spools_at.unwrap_or(Instant::MAX))
     }
 
     fn stalls_at(&self) -> Instant {
@@ -81,18 +82,18 @@ impl Sending {
             return;
         };
         while let Some(chunk) = unacked.pop_front_if(|chunk| chunk.number < staged) {
+            self.source.forget_oldest();
             self.reservation.shrink_to(self.reservation.bytes().saturating_sub(chunk.bytes));
             (self.moved_at, self.resend_at) = (now, now + SNAPSHOT_RESEND_AFTER);
         }
     }
 
-    /// Goes back to the oldest chunk without an answer, for messages may have been lost. The receiver keeps the first
-    /// copy of a chunk, so each copy must end at the same row: the engine snapshot and the walk are the same.
+    /// Goes back to the oldest chunk without an answer, for messages may have been lost.
     fn rewind(&mut self) {
         if let SendStage::Streaming { next_chunk, unacked } = &mut self.stage
             && let Some(oldest) = unacked.pop_front()
         {
-            (*next_chunk, self.walk) = (oldest.number, oldest.start);
+            *next_chunk = oldest.number;
             unacked.clear();
             self.reservation.shrink_to(0);
         }
@@ -132,12 +133,12 @@ impl SnapshotWorker {
                 let resend_at = now + SNAPSHOT_RESEND_AFTER;
                 let reservation = self.parts.ledger.empty(Account::SnapshotsSent);
                 let stage = SendStage::Offered;
-                let walk = self.begin_walk(&header);
+                let source = Source::new(snapshot, self.begin_walk(&header), self.chunk_bytes());
                 let sending = Sending {
                     header,
                     is_repair: wanted.is_repair,
-                    snapshot,
-                    walk,
+                    source,
+                    spools_at: Some(now + ENGINE_SNAPSHOT_OVERDUE),
                     stage,
                     moved_at: now,
                     resend_at,
@@ -245,28 +246,53 @@ impl SnapshotWorker {
         }
     }
 
+    /// Copies a chunk of each transfer whose engine snapshot is overdue.
+    pub(super) fn spool_overdue(&mut self, now: Instant) {
+        let parts = &self.parts;
+        for sending in self.sending.values_mut().filter(|it| it.spools_at.is_some_and(|at| at <= now)) {
+            let began = parts.clock.monotonic();
+            let needed_bytes =
+                parts.config.reserve_bytes.saturating_add(parts.reclaiming.state.lock().working_bytes);
+            match sending.source.spool_next(&*parts.kv, parts.kv.free_bytes().saturating_sub(needed_bytes)) {
+                Ok(false) => {}
+                Ok(true) => sending.spools_at = None,
+                // The transfer goes on, for a full store must be able to move its regions away.
+                Err(error) => {
+                    let region = sending.header.region.id.0;
+                    tracing::warn!(region, %error, "a slow snapshot keeps replaced values on the disk until it is sent");
+                    sending.spools_at = None;
+                }
+            }
+            parts.background.charge(Job::Snapshots, Priority::Urgent, began);
+        }
+    }
+
+    fn chunk_bytes(&self) -> usize {
+        self.parts.ledger.slice_bytes(SNAPSHOT_CHUNK_BYTES)
+    }
+
     fn next_chunk(&mut self, id: u64) -> Option<SnapshotChunk> {
-        let chunk_bytes = self.parts.ledger.slice_bytes(SNAPSHOT_CHUNK_BYTES);
+        let chunk_bytes = self.chunk_bytes();
         let sending = self.sending.get_mut(&id)?;
         let SendStage::Streaming { next_chunk, unacked } = &mut sending.stage else {
             return None;
         };
         // A large value enlarges its chunk. If the window counted chunks, a stalled transfer could take the writes' memory.
         let reserved_bytes = sending.reservation.bytes();
-        if reserved_bytes >= (SNAPSHOT_WINDOW_CHUNKS * chunk_bytes) as u64 || sending.walk.is_done() {
+        if reserved_bytes >= (SNAPSHOT_WINDOW_CHUNKS * chunk_bytes) as u64 || !sending.source.has(*next_chunk)
+        {
             return None;
         }
         // Without memory for a chunk, the transfer goes on after the next acknowledgement, or after a while.
         if !sending.reservation.grow(chunk_bytes) {
             return None;
         }
-        let (header, start) = (&sending.header, sending.walk.clone());
-        match sending.walk.read(&*sending.snapshot, chunk_bytes) {
-            Ok(Slice { pairs, .. }) => {
-                let number = *next_chunk;
+        let number = *next_chunk;
+        match sending.source.read(number) {
+            Ok(pairs) => {
                 let checksum = SnapshotChunk::checksum_of(number, &pairs);
                 *next_chunk += 1;
-                let is_last = sending.walk.is_done();
+                let is_last = !sending.source.has(*next_chunk);
                 let chunk = SnapshotChunk { id, number, pairs, checksum, is_last };
                 // The last pair may exceed what was reserved, by less than a value.
                 let excess_bytes = chunk.size_bytes().saturating_sub(chunk_bytes);
@@ -274,11 +300,13 @@ impl SnapshotWorker {
                     tracing::debug!(excess_bytes, "a chunk exceeds the memory limit for snapshots");
                 }
                 let bytes = sending.reservation.bytes() - reserved_bytes;
-                unacked.push_back(Unacked { number, start, bytes });
+                unacked.push_back(Unacked { number, bytes });
                 Some(chunk)
             }
             Err(error) => {
-                self.parts.damage.note(header.region.id, &error);
+                if let SourceError::Rows(error) = &error {
+                    self.parts.damage.note(sending.header.region.id, error);
+                }
                 self.fail(id, &error.to_string());
                 None
             }

@@ -61,11 +61,9 @@ impl PlacementClient for Placement {
 }
 
 impl Cluster {
-    /// Returns the digests that stores have reported since the last call, in order of their peers.
+    /// Returns the digests that stores have reported since the last call, oldest first.
     pub(crate) fn take_digests(&self) -> Vec<Digest> {
-        let mut digests = std::mem::take(&mut *self.placement.digests.lock().expect("no test panics here"));
-        digests.sort_by_key(|digest| digest.peer_id);
-        digests
+        std::mem::take(&mut *self.placement.digests.lock().expect("no test panics here"))
     }
 
     /// Returns the regions that stores have reported as too large since the last call.
