@@ -5,6 +5,7 @@ mod identity;
 mod links;
 mod names;
 mod quorums;
+mod slow_move;
 mod witnesses;
 
 use std::time::Duration;
