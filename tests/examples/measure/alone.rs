@@ -39,7 +39,7 @@ const TRANSACTIONS: [&str; 6] = [
 ];
 
 const OPERATIONS: [&str; 5] = [
-    "costs --turns 20",
+    "costs --turns 30",
     "overload --rounds 2 --seconds 3",
     "restart --runs 1",
     "presplit --runs 1",
