@@ -35,6 +35,10 @@ const SWEEP_MAX: Duration = Duration::from_secs(90);
 /// The time without faults in which watches must catch up. One may be down for a while, and then read in small pages.
 const WATCH_MAX: Duration = Duration::from_secs(60);
 
+/// The time on top for each unread row, without lease reads. Under a tiny memory limit a page has a single row, and each page waits
+/// for a heartbeat: up to two intervals, and one pause of the journal worker.
+const CONFIRMED_PAGE_MAX: Duration = Duration::from_millis(250);
+
 /// The number of sessions that read from any peer. They are few, so that the clients still make most of the load.
 const READER_COUNT: usize = 3;
 
@@ -336,9 +340,11 @@ fn end_feeds(scene: &mut Scene) -> Result<(), Violation> {
     let newest = scene.world.truth.lock().newest();
     let stuck =
         |scene: &Scene, what| Err(Violation::Feed(format!("W5: {what}\n{}", checks::show(&scene.world))));
-    if !scene.advance(scene.world.now() + WATCH_MAX, |scene| {
-        scene.feeds.iter().all(|it| it.have_caught_up(newest))
-    })? {
+    let page_time = if scene.world.has_lease_reads() { Duration::ZERO } else { CONFIRMED_PAGE_MAX };
+    let time = WATCH_MAX + page_time * scene.feeds.as_ref().map_or(0, Feeds::unread_row_count);
+    if !scene
+        .advance(scene.world.now() + time, |scene| scene.feeds.iter().all(|it| it.have_caught_up(newest)))?
+    {
         return stuck(scene, "a watch does not catch up");
     }
     scene.feeds.iter_mut().for_each(|feeds| feeds.stop(&mut scene.world));

@@ -108,6 +108,12 @@ impl Feeds {
         self.shared.feeds.borrow().revision == 0 || self.shared.reached.borrow().iter().all(|it| *it > newest)
     }
 
+    /// Returns the number of rows after the position of the slowest consumer.
+    pub(crate) fn unread_row_count(&self) -> u32 {
+        let slowest = self.shared.reached.borrow().iter().copied().min().unwrap_or_default();
+        u32::try_from(self.shared.truth.lock().row_count_after(slowest)).expect("a run is short")
+    }
+
     /// Ends the consumers, and drops the feeds.
     pub(crate) fn stop(&mut self, world: &mut World) {
         self.tasks.clear();

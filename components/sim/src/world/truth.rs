@@ -88,6 +88,10 @@ impl Truth {
         rows.flat_map(|(_, row)| row.changes(keys).expect("stores write no malformed row")).collect()
     }
 
+    pub(crate) fn row_count_after(&self, after: Position) -> usize {
+        self.rows.range((Bound::Excluded(after), Bound::Unbounded)).count()
+    }
+
     pub(crate) fn newest(&self) -> Position {
         self.rows.keys().next_back().copied().unwrap_or_default()
     }
