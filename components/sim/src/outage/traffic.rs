@@ -24,6 +24,10 @@ const WINDOW_COUNT: u32 = 24;
 /// The messages a second from one store to another that concern no region with keys: heartbeats, support, probes, placement.
 const MESSAGES_PER_LINK: u64 = 40;
 
+/// The further ones for each store and each follower of placement, with a feed and without lease reads. A store then asks for ten
+/// timestamps a second, and placement confirms each with a heartbeat and its answer.
+const MESSAGES_PER_CONFIRMING_FOLLOWER: u64 = 20;
+
 /// The messages a second about regions, for each replica.
 const MESSAGES_PER_REPLICA: u64 = 2;
 
@@ -56,11 +60,16 @@ pub(super) fn check(scene: &mut Scene) -> Result<(), Violation> {
     excess.map_or(Ok(()), |what| Err(Violation::Restless { what, statuses: checks::show(&scene.world) }))
 }
 
-fn find_excess(Scene { world, care, .. }: &Scene, before: Counters) -> Option<String> {
+fn find_excess(Scene { world, care, feeds, .. }: &Scene, before: Counters) -> Option<String> {
     let (after, host_count) = (world.counters(), world.hosts().count() as u64);
-    let stores = world.hosts().filter_map(|host| world.store(host));
-    let replica_count: u64 = stores.map(|store| store.regions().len() as u64).sum();
+    let stores = || world.hosts().filter_map(|host| world.store(host));
+    let replica_count: u64 = stores().map(|store| store.regions().len() as u64).sum();
     let link_count = host_count * (host_count - 1);
+    let confirming_count = if feeds.is_some() && !world.has_lease_reads() {
+        stores().filter_map(|store| store.region(RegionId::PLACEMENT)).skip(1).count() as u64
+    } else {
+        0
+    };
     let serving = Majorities::default().look(world, |_| None);
     let is_waiting = |host, id| {
         care.has_operation(id) || (world.has_faulty_link(host) && serving.iter().all(|it| it.id != id))
@@ -79,7 +88,11 @@ fn find_excess(Scene { world, care, .. }: &Scene, before: Counters) -> Option<St
                 .filter_map(|host| Some(region_messages_max(world.store(host)?, |id| is_waiting(host, id))))
                 .sum(),
         ),
-        ("other messages", after.store_messages - before.store_messages, MESSAGES_PER_LINK * link_count),
+        (
+            "other messages",
+            after.store_messages - before.store_messages,
+            MESSAGES_PER_LINK * link_count + MESSAGES_PER_CONFIRMING_FOLLOWER * host_count * confirming_count,
+        ),
     ];
     let (name, count, bound) =
         counts.into_iter().find(|(_, count, bound)| count / WINDOW_SECONDS > *bound)?;
