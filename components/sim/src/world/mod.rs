@@ -277,9 +277,11 @@ impl World {
         self.hosts[host.0].process.as_ref().map(|process| (&*process.log, &*process.kv))
     }
 
+    /// Returns a machine's right disk, also while it runs on an older directory.
     #[must_use]
     pub fn disk(&self, host: HostId) -> &engine::mem::MemDisk {
-        &self.hosts[host.0].disk
+        let host = &self.hosts[host.0];
+        if let images::Image::InUse(disk) = &host.image { disk } else { &host.disk }
     }
 
     #[must_use]
