@@ -183,6 +183,7 @@ pub fn run(seed: u64, goal: Goal, is_trace_kept: bool) -> Report {
     if rng.happens(200) {
         scene.operator.begin_upgrade(&mut scene.world, seed);
         scene.plan.favour_merges();
+        scene.plan.favour_disputes();
     }
     if rng.happens(400) {
         scene.world.stall_engine_calls();

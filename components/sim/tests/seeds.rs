@@ -55,7 +55,7 @@ fn assert_covered(totals: &Totals, regions_most: u64) {
     assert!(totals.past_scans > 0);
     assert!(totals.regions > 400, "some runs begin with many regions");
     assert!(regions_most > 150, "some with as many as there may be: {regions_most}");
-    assert_eq!(totals.by_kind.len(), 39, "every kind of fault: {:?}", totals.by_kind);
+    assert_eq!(totals.by_kind.len(), 41, "every kind of fault: {:?}", totals.by_kind);
     assert!(totals.own_regions > 0);
     assert!(totals.returns > 0);
     assert!(totals.snapshots > 0);

@@ -55,6 +55,11 @@ impl Plan {
         self.weights.extend([(Kind::Split, 90), (Kind::Merge, 150)]);
     }
 
+    /// Makes wrong values frequent, so that an upgrade meets a dispute too.
+    pub(crate) fn favour_disputes(&mut self) {
+        self.weights.push((Kind::Lasting(Lasting::Damage(Truth::Wrong)), 70));
+    }
+
     pub(super) fn inject_lasting(&mut self, world: &mut World, operator: &mut Operator, kind: Lasting) {
         let (host, mut change) = (self.any(world), ChangeSettings::default());
         self.has_lasting_effects = true;
