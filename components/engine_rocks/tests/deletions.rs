@@ -195,3 +195,20 @@ fn a_reader_beside_a_writer_never_leaps_over_a_pair() {
         }
     });
 }
+
+#[test]
+fn the_deletion_of_a_small_range_does_not_read_each_large_value() {
+    let read_count = || {
+        let text = std::fs::read_to_string("/proc/thread-self/io").unwrap();
+        text.lines().find_map(|line| line.strip_prefix("syscr: ")).unwrap().parse::<u64>().unwrap()
+    };
+    let folder = TempDir::new().unwrap();
+    let kv = open(&folder);
+    kv.use_version(types::ClusterVersion::LATEST).unwrap();
+    kv.write(&batch_of(0..101, Some(&[7; 2_000]))).and_then(|()| kv.flush()).unwrap();
+    let before = read_count();
+    kv.write(&range_deletion(0..100)).unwrap();
+    let count = read_count() - before;
+    assert!(count < 20, "all other writes have waited for {count} reads");
+    assert_eq!(scan(&*kv.snapshot(), [&key(0), &key(END)], false, 9).len(), 1);
+}

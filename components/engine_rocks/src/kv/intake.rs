@@ -111,7 +111,8 @@ impl Intake {
         self.health.check()?;
         self.empty.lock().before_write(batch);
         if deletes_range(batch) {
-            let narrowed = range_deletion::narrow(batch, &self.snapshot());
+            let narrowed =
+                range_deletion::narrow(batch, &Snapshot { purpose: Purpose::Sizes, ..self.snapshot() });
             self.insert(&narrowed, &mut writer)?;
             self.empty.lock().after_write(batch);
         } else {

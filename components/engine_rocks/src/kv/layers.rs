@@ -110,7 +110,8 @@ impl Layer for OwnedSnapshot {
         }
         let mut options = limits.options();
         if limits.purpose == Purpose::Sizes && !is_reverse && !end_key.is_empty() {
-            let Some(rest) = self.borrow_owner().db.scan_without_blobs(start_key, end_key, visit) else {
+            let db = &self.borrow_owner().db;
+            let Some(rest) = db.scan_without_blobs(start_key, end_key, limits.skipped_max, visit) else {
                 return Ok(Ending::Done);
             };
             options.set_iterate_lower_bound(rest);

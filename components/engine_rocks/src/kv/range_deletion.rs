@@ -7,16 +7,17 @@
 
 use std::ops::ControlFlow;
 
-use engine::{KvBatch, KvOp};
+use engine::{KvBatch, KvOp, KvSnapshot};
 
 use super::{layers::Ending, snapshot::Snapshot, spans::Span};
 
 /// The most pairs that are deleted key by key ...
 const PAIRS_MAX: usize = 256;
-/// ... and their most bytes, for the write reads them.
+/// ... and their most bytes, for the write reads those that lie in table files.
 const BYTES_MAX: usize = 256 << 10;
 
-/// Returns a batch with the same effect on `before`, and with few and narrow ranges.
+/// Returns a batch with the same effect on `before`, and with few and narrow ranges. All writes wait for its scans, so
+/// `before` should read no blob files.
 pub(super) fn narrow(batch: &KvBatch, before: &Snapshot) -> KvBatch {
     let (mut narrowed, mut put_keys) = (KvBatch::new(), Vec::new());
     for op in batch.ops() {
@@ -38,9 +39,14 @@ pub(super) fn narrow(batch: &KvBatch, before: &Snapshot) -> KvBatch {
 
 fn delete_stored(span: Span, before: &Snapshot, batch: &mut KvBatch) {
     let (mut keys, mut size_bytes, mut is_large) = (Vec::new(), 0, false);
+    // The first value that the scan leaves out stands for the others.
+    let mut blob_bytes = None;
+    let read_size = |key: &[u8]| before.get(key).map_or(BYTES_MAX, |value| value.unwrap_or_default().len());
     let ending = before.scan_or_report(&mut span.clone(), false, true, &mut |key, value| {
         keys.push(key.to_vec());
-        size_bytes += key.len() + value.len();
+        let value_bytes =
+            if value.is_empty() { *blob_bytes.get_or_insert_with(|| read_size(key)) } else { value.len() };
+        size_bytes += key.len() + value_bytes;
         is_large = keys.len() > PAIRS_MAX || size_bytes > BYTES_MAX;
         if is_large { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
     });

@@ -111,6 +111,10 @@ impl Snapshot {
             return self.layers.scan(start_key, end_key, is_reverse, self.limits(may_wait), visit).map(drop);
         }
         let mut rest = Span::new(start_key, end_key);
+        if may_wait && self.purpose == Purpose::Sizes {
+            // No client waits for it, so it has nothing to report.
+            return self.scan_all(rest, is_reverse, visit);
+        }
         match self.scan_or_report(&mut rest, is_reverse, may_wait, visit)? {
             Ending::Done => Ok(()),
             Ending::TooManySkipped if may_wait => self.scan_all(rest, is_reverse, visit),

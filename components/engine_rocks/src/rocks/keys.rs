@@ -11,11 +11,13 @@ use super::Db;
 
 impl Db {
     /// Visits the present pairs of `[start_key, end_key)`, with an empty value in place of each that lies in a blob file. After
-    /// a failure it returns the first key that it has not passed, from which an ordinary scan finds the error.
+    /// a failure, or more than `skipped_max` deleted rows in a row, it returns the first key that it has not passed. An ordinary scan
+    /// from there finds the cause.
     pub(crate) fn scan_without_blobs(
         &self,
         start_key: &[u8],
         end_key: &[u8],
+        skipped_max: Option<u64>,
         visit: Visit<'_>,
     ) -> Option<Vec<u8>> {
         let (mut rest, mut error) = (start_key.to_vec(), ptr::null_mut());
@@ -24,6 +26,7 @@ impl Db {
         unsafe {
             let options = ffi::rocksdb_readoptions_create();
             ffi::rocksdb_readoptions_set_allow_unprepared_value(options, 1);
+            ffi::rocksdb_readoptions_set_max_skippable_internal_keys(options, skipped_max.unwrap_or(0));
             ffi::rocksdb_readoptions_set_fill_cache(options, 0);
             ffi::rocksdb_readoptions_set_iterate_upper_bound(options, end_key.as_ptr().cast(), end_key.len());
             let rows = ffi::rocksdb_create_iterator(self.raw.as_raw_ptr(), options);
