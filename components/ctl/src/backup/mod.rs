@@ -1,6 +1,7 @@
 //! `sheaf backup`. The crate `backup` has the procedures. Here they get their ports, and their results get words.
 
 mod create;
+mod estimate;
 pub(crate) mod failure;
 pub(crate) mod feeds;
 mod follow;
@@ -24,6 +25,7 @@ use tokio::{
 };
 use types::KeyMode;
 
+use self::estimate::Estimate;
 pub use self::storage::key::KEY_FILE_VARIABLE;
 use crate::{Changing, Code, Failure, Moment, Result, print_error, units};
 
@@ -85,7 +87,7 @@ pub(crate) async fn run(verb: Verb) -> Result<Code> {
 /// Awaits a procedure, and shows its progress meanwhile. Fails at Ctrl-C.
 async fn watch<T>(progress: &Progress, work: impl Future<Output = T>) -> Result<T> {
     let (mut work, mut interrupt) = (Box::pin(work), pin!(ctrl_c()));
-    let (mut stage, mut began, mut shown) = ("", (Instant::now(), 0), (None, Instant::now()));
+    let (mut estimate, mut shown) = (Estimate::new(Instant::now()), (None, Instant::now()));
     loop {
         tokio::select! {
             done = &mut work => return Ok(done),
@@ -94,16 +96,11 @@ async fn watch<T>(progress: &Progress, work: impl Future<Output = T>) -> Result<
             }
             () = sleep(LOOK_INTERVAL) => {}
         }
-        let (done, total) = progress.bytes();
-        if std::mem::replace(&mut stage, progress.stage()) != stage || done < began.1 {
-            began = (Instant::now(), done);
-        }
+        let (stage, (done, total)) = (progress.stage(), progress.bytes());
+        let left = estimate.update(stage, done, total, Instant::now());
         let Some(percent) = (100 * done).checked_div(total) else { continue };
         if shown.0 != Some((stage, percent)) || shown.1.elapsed() >= REPEAT_INTERVAL {
             shown = (Some((stage, percent)), Instant::now());
-            let left = Duration::try_from_secs_f64(
-                began.0.elapsed().as_secs_f64() * (total - done) as f64 / (done - began.1) as f64,
-            );
             let left = left.map(|left| format!("  {} left", units::about(left))).unwrap_or_default();
             print_error(&format!(
                 "{percent} %  {stage}  {} of {}{left}",

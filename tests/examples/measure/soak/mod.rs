@@ -271,7 +271,7 @@ impl Soak<'_> {
             self.end_backup().await?;
         }
         if step.is_multiple_of(KILL_STEPS) {
-            // A backup begins anew once all three stores of a region have restarted, so it meets the kills of two.
+            // A backup begins anew at the latest when all three stores of a region have restarted, so it meets the kills of two.
             let count = if self.backup.is_some() { 2 } else { self.options.stores - 1 };
             self.cluster.kill(*self.down.insert(1 + self.counts.kills % count))?;
             self.counts.kills += 1;
