@@ -5,7 +5,7 @@
 //! | `round/timestamps.rs`, `txn/max_ts.rs` | give raw writes their timestamps |
 //! | `apply/journal.rs` | writes and trims a region's journal |
 //! | `operation/journal.rs` | passes it on in splits and merges |
-//! | `job/journal` | answers the calls of watches, spreads the feeds, and chooses the rows to trim |
+//! | `job/journal` | answers the calls of watches, reads ahead for them, spreads the feeds, and chooses the rows to trim |
 
 use std::{
     sync::{Arc, atomic::AtomicBool},

@@ -34,7 +34,7 @@ pub enum Account {
     Entries,
     /// Entries that came from leaders of other stores.
     Received,
-    /// Entries read back from disk, to be applied or sent.
+    /// Entries and journal rows read back from disk, to be applied or sent.
     Reread,
     /// Parts of snapshots that wait to be sent.
     SnapshotsSent,

@@ -699,11 +699,22 @@ pub(crate) const TRIM_PART: u32 = 8;
 pub(crate) const TRIM_ROWS_MAX: usize = 32_768;
 pub(crate) const TRIMS_MAX: usize = 128;
 
+/// The pause for each trimmed anchor, unless the disk is full. The journals of a feed grow old together, and the engine flushes
+/// after 200 range deletions.
+pub(crate) const TRIM_PAUSE: Duration = Duration::from_millis(8);
+
 /// The pause before the next look if work is left, and before a call looks for a confirmed leadership again.
 pub(crate) const JOURNAL_PAUSE: Duration = Duration::from_millis(50);
 
 /// The longest wait of a watch's call, for a change or for that confirmation. It is also the interval of an idle watch's marks.
 pub(crate) const JOURNAL_WAIT_MAX: Duration = Duration::from_secs(1);
+
+/// The bytes that a store reads ahead under each anchor, for a watch that is behind: a block of the engine ...
+pub(crate) const BACKLOG_ANCHOR_BYTES: usize = 16 << 10;
+/// ... the part of the ledger's limit that such rows of all watches may take ...
+pub(crate) const BACKLOGS_LEDGER_PART: u64 = 16;
+/// ... and the time for which they wait for the next call.
+pub(crate) const BACKLOG_LIFE: Duration = Duration::from_secs(10);
 
 /// The calls that wait for a change. Each apply round with changes passes over them.
 pub(crate) const JOURNAL_WAITERS_MAX: usize = 4_096;

@@ -55,7 +55,7 @@ pub trait Stores {
     fn sleep(&self, time: Duration) -> impl Future<Output = ()>;
 }
 
-/// The state of one watch. Stores keep none for it.
+/// The state of one watch. Stores need none for it.
 pub struct Watcher {
     feed_id: u64,
     keys: KeyRange,

@@ -1,6 +1,13 @@
 //! The KV of a [`MemDisk`].
 
-use std::{collections::BTreeMap, ops::Bound, sync::Arc};
+use std::{
+    collections::BTreeMap,
+    ops::Bound,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+};
 
 use bytes::Bytes;
 
@@ -308,7 +315,7 @@ struct MemSnapshot {
     rows: Option<Rows>,
     is_cold: bool,
     may_wait: bool,
-    token: Arc<()>,
+    token: Arc<AtomicU64>,
 }
 
 impl KvSnapshot for MemSnapshot {
@@ -319,6 +326,7 @@ impl KvSnapshot for MemSnapshot {
 
     fn scan(&self, start_key: &[u8], end_key: &[u8], is_reverse: bool, visit: Visit<'_>) -> Result<()> {
         let rows = self.rows()?;
+        self.token.fetch_add(1, Ordering::Relaxed);
         if !end_key.is_empty() && start_key >= end_key {
             return Ok(());
         }

@@ -20,7 +20,10 @@
 mod kv;
 mod log;
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{
+    Arc, Mutex, MutexGuard, PoisonError,
+    atomic::{AtomicU64, Ordering},
+};
 
 use types::{Index, RegionId};
 
@@ -82,8 +85,8 @@ struct DiskState {
     free_bytes: u64,
     faults: Vec<Fault>,
     counters: MemCounters,
-    /// Each snapshot of the KV holds a clone.
-    snapshot_token: Arc<()>,
+    /// Each snapshot of the KV holds a clone, and counts its scans in it.
+    snapshot_token: Arc<AtomicU64>,
     log: LogLayers,
     kv: KvLayers,
 }
@@ -148,6 +151,12 @@ impl MemDisk {
     #[must_use]
     pub fn snapshot_count(&self) -> usize {
         Arc::strong_count(&self.lock().snapshot_token) - 1
+    }
+
+    /// Returns the number of scans of the KV so far. On a real disk each is a seek.
+    #[must_use]
+    pub fn scan_count(&self) -> u64 {
+        self.lock().snapshot_token.load(Ordering::Relaxed)
     }
 
     /// Kills the store's process. Every handle is dead from now on.

@@ -6,6 +6,7 @@
 //! A row's key ends with its size, so that trimming reads no values.
 
 mod capture;
+mod merge;
 
 use std::{collections::BinaryHeap, ops::ControlFlow};
 
@@ -13,11 +14,14 @@ use bytes::{Buf, BufMut, Bytes};
 use engine::{DiskAction, KvBatch, KvSnapshot};
 use types::{
     KeyRange,
-    feed::{Position, Row, RowPage},
+    feed::Position,
     memcomparable::{decode_key, encode_key},
 };
 
-pub use self::capture::{Capture, deletes_range, needs_timestamp};
+pub use self::{
+    capture::{Capture, deletes_range, needs_timestamp},
+    merge::Merge,
+};
 use crate::keys::{EngineRange, KIND_JOURNAL_HEAD, KIND_JOURNAL_ROW};
 
 /// The position and the size at the end of a row's key.
@@ -62,19 +66,6 @@ impl Head {
             ControlFlow::Continue(())
         })?;
         heads.into_iter().collect::<Option<_>>().ok_or_else(malformed)
-    }
-
-    /// Adds the rows after a position to a page, as far as it takes them.
-    pub fn read_rows(
-        &self,
-        after: Position,
-        snapshot: &dyn KvSnapshot,
-        page: &mut RowPage,
-    ) -> engine::Result<()> {
-        self.scan(after, page.upto().min(self.newest), snapshot, |position, _, value| {
-            page.insert(Row { position, bytes: Bytes::copy_from_slice(value) });
-            position < page.upto()
-        })
     }
 
     /// Returns the position up to which the rows of these heads have `size_bytes`, or number `row_count_max`.

@@ -20,7 +20,7 @@ use types::{
     txn::Timestamp,
 };
 
-use super::Parts;
+use super::{Parts, backlogs::Backlogs};
 use crate::{
     error::{Error, Result},
     journal::{JournalState, Waiter},
@@ -39,7 +39,11 @@ struct Covered {
 }
 
 /// Answers a call, or returns it for another attempt.
-pub(super) fn answer(request: JournalRequest, parts: &Parts) -> Option<JournalRequest> {
+pub(super) fn answer(
+    request: JournalRequest,
+    backlogs: &mut Backlogs,
+    parts: &Parts,
+) -> Option<JournalRequest> {
     let (call, arrived) = (&request.call, request.arrived);
     let regions = parts.directory.overlapping(&call.part);
     let led = || {
@@ -56,7 +60,7 @@ pub(super) fn answer(request: JournalRequest, parts: &Parts) -> Option<JournalRe
             return Some(request);
         }
         JournalStep::Resolve => resolve(call, &led(), arrived, parts),
-        JournalStep::Read => Covered::take(&led(), arrived, parts).read(call, parts),
+        JournalStep::Read => Covered::take(&led(), arrived, parts).read(call, backlogs, parts),
     };
     // This comes last, because a recovery drops the feeds before it lets a region go back in its history.
     let is_known = parts.journals.settings.lock().0.find(call.feed_id).is_some();
@@ -154,18 +158,18 @@ impl Covered {
         Covered { regions: regions.collect(), snapshot }
     }
 
-    fn read(&self, call: &JournalCall, parts: &Parts) -> Result<JournalAnswer> {
-        let bytes_max = parts.ledger.slice_bytes(usize::try_from(call.bytes_max).unwrap_or(usize::MAX));
-        let mut page = RowPage::new(call.upto, bytes_max);
-        for head in self.heads(parts)? {
-            let read = head.read_rows(call.after, &*self.snapshot, &mut page);
-            read.map_err(|error| failed(self.find(&head.anchor), error, parts))?;
-        }
-        let mut answer = self.answer(page.upto());
+    fn read(&self, call: &JournalCall, backlogs: &mut Backlogs, parts: &Parts) -> Result<JournalAnswer> {
+        let mut answer = self.answer(call.upto);
         let journals = || self.regions.iter().map(|(_, journal)| journal);
         answer.floor = journals().map(|it| it.floor).max().unwrap_or_default();
         answer.origin_key =
             journals().filter(|it| it.inherited > call.after).map(|it| &it.origin_key).min().cloned();
+        // The watch ends at this answer, and a backlog must have no gap.
+        if answer.floor > call.after {
+            return Ok(answer);
+        }
+        let page = self.read_page(call, backlogs, parts)?;
+        answer.upto = page.upto();
         for row in page.into_rows() {
             let mut bytes = Vec::new();
             let changes = row.changes(&call.keys).ok_or_else(|| failed(None, malformed(), parts))?;
@@ -173,6 +177,18 @@ impl Covered {
             answer.rows.extend((!bytes.is_empty()).then(|| Row { bytes: bytes.into(), ..row }));
         }
         Ok(answer)
+    }
+
+    fn read_page(&self, call: &JournalCall, backlogs: &mut Backlogs, parts: &Parts) -> Result<RowPage> {
+        let bytes_max = parts.ledger.slice_bytes(usize::try_from(call.bytes_max).unwrap_or(usize::MAX));
+        let (mut page, mut merge) = (RowPage::new(call.upto, bytes_max), backlogs.take(call));
+        let mut heads = self.heads(parts)?;
+        heads.retain(|head| head.newest > call.after);
+        merge
+            .fill(&mut page, &heads, backlogs.ahead_bytes(bytes_max, heads.len(), parts), &*self.snapshot)
+            .map_err(|(head, error)| failed(self.find(&head.anchor), error, parts))?;
+        backlogs.keep(call, merge, page.upto(), parts);
+        Ok(page)
     }
 
     fn answer(&self, upto: Position) -> JournalAnswer {

@@ -3,6 +3,7 @@
 //! It answers their [`calls`], gives the regions that this store leads the list of feeds, keeps the store's timestamp fresh for
 //! raw changes, and has old rows [trimmed](trim). Without feeds and journals it has no timer.
 
+mod backlogs;
 mod calls;
 mod trim;
 
@@ -12,6 +13,7 @@ use actor::{Clock, Now, Worker};
 use engine::KvEngine;
 use types::{Command, Instant, KeyRange, feed::Feeds};
 
+use self::backlogs::Backlogs;
 use crate::{
     config::Config,
     damage::Damage,
@@ -51,6 +53,7 @@ pub(crate) struct JournalWorker {
     next_question: Option<Instant>,
     /// The calls that wait until a quorum confirms this store's leaders, each with the time of its next attempt.
     unconfirmed: Vec<(Instant, JournalRequest)>,
+    backlogs: Backlogs,
 }
 
 impl Worker for JournalWorker {
@@ -79,9 +82,11 @@ impl Worker for JournalWorker {
         }
         self.parts.journals.wake(|waiter| waiter.until <= now || waiter.responder.has_left());
         for request in calls.into_iter().filter(|request| !request.responder.has_left()) {
-            self.unconfirmed.extend(calls::answer(request, &self.parts).map(|it| (now + JOURNAL_PAUSE, it)));
+            let open = calls::answer(request, &mut self.backlogs, &self.parts);
+            self.unconfirmed.extend(open.map(|it| (now + JOURNAL_PAUSE, it)));
             self.parts.router.journal.note_step();
         }
+        self.backlogs.expire(now);
         if self.next_look.is_some_and(|at| at <= now) {
             let (feeds, life) = self.parts.journals.settings.lock().clone();
             let is_needed = self.spread(now, &feeds) || self.has_feeds();
@@ -94,10 +99,16 @@ impl Worker for JournalWorker {
     fn deadline(&self) -> Option<Instant> {
         let waiter = self.parts.journals.waiters.lock().first().map(|waiter| waiter.until);
         let question = self.next_question.filter(|_| self.has_feeds());
-        [self.next_look, question, waiter, self.unconfirmed.first().map(|(at, _)| *at)]
-            .into_iter()
-            .flatten()
-            .min()
+        [
+            self.next_look,
+            question,
+            waiter,
+            self.backlogs.deadline(),
+            self.unconfirmed.first().map(|(at, _)| *at),
+        ]
+        .into_iter()
+        .flatten()
+        .min()
     }
 }
 
@@ -108,6 +119,7 @@ impl JournalWorker {
             next_look: None,
             next_question: Some(Instant::ZERO),
             unconfirmed: Vec::new(),
+            backlogs: Backlogs::default(),
         }
     }
 

@@ -13,7 +13,7 @@ use types::{
 use super::Parts;
 use crate::{
     limits::{
-        JOURNAL_BYTES_MAX, JOURNAL_LOOK_INTERVAL, JOURNAL_PAUSE, JOURNALS_DISK_PART, TRIM_PART,
+        JOURNAL_BYTES_MAX, JOURNAL_LOOK_INTERVAL, JOURNAL_PAUSE, JOURNALS_DISK_PART, TRIM_PART, TRIM_PAUSE,
         TRIM_ROWS_MAX, TRIMS_MAX,
     },
     mail::ApplyMail,
@@ -33,7 +33,8 @@ pub(super) fn look(feeds: &Feeds, life: Duration, parts: &Parts) -> Option<Durat
     let sizes = Vec::from_iter(journals.iter().map(|it| it.size_bytes));
     metrics::gauge!(names::JOURNAL_BYTES).set(sizes.iter().sum::<u64>() as f64);
     journals.first()?;
-    let bytes_max = match parts.journals.is_disk_full.load(Ordering::Relaxed) {
+    let is_disk_full = parts.journals.is_disk_full.load(Ordering::Relaxed);
+    let bytes_max = match is_disk_full {
         true => 0,
         false => {
             share_of(parts.kv.free_bytes().saturating_add(parts.kv.disk_bytes()) / JOURNALS_DISK_PART, &sizes)
@@ -74,12 +75,13 @@ pub(super) fn look(feeds: &Feeds, life: Duration, parts: &Parts) -> Option<Durat
         }
     }
     let has_more = row_count_left == 0 || trims.len() == TRIMS_MAX;
+    let paced_count = if is_disk_full { 0 } else { u32::try_from(trims.len()).unwrap_or(u32::MAX) };
     if !trims.is_empty() {
         for (at, trims) in Router::by_worker(parts.router.apply.len(), trims, |it: &(RegionId, Trim)| it.0) {
             parts.router.apply[at].send(ApplyMail::Trim(trims));
         }
     }
-    Some(if has_more { JOURNAL_PAUSE } else { JOURNAL_LOOK_INTERVAL })
+    Some(if has_more { JOURNAL_PAUSE.max(TRIM_PAUSE * paced_count) } else { JOURNAL_LOOK_INTERVAL })
 }
 
 /// Returns the journals with rows, the largest first.

@@ -1,5 +1,6 @@
 //! Watches on three stores: what they deliver, and what they cost.
 
+mod backlog;
 mod consumer;
 mod schedules;
 
