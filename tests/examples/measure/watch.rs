@@ -1,4 +1,4 @@
-//! The cost of a feed to puts, the delay of a watch, and the lag of a continuous backup.
+//! The cost of a feed to puts, the delay of a watch and its rate when it is behind, and the lag of a continuous backup.
 
 use std::{
     process::Stdio,
@@ -12,16 +12,17 @@ use tokio::time::{interval, sleep};
 
 use crate::{
     figures::{Figures, Summary},
-    systems::number,
-    testbed::spell,
+    systems::{grouped, number},
+    testbed::{first_key, spell},
 };
 
-const KEY_COUNT: u32 = 20_000;
+/// A prefix would put all keys into one region.
+const PUTS: &str = "bench put --prefix= --keys 20k --concurrency 512 --quiet";
 
 #[derive(clap::Args)]
 pub(crate) struct Options {
     #[arg(long, default_value_t = 1)]
-    regions: u32,
+    regions: usize,
     /// Number of turns without a feed, with one, and with a continuous backup.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]
     turns: u32,
@@ -29,7 +30,7 @@ pub(crate) struct Options {
 
 pub(crate) async fn measure(options: &Options, summary: &mut Summary) -> Result<()> {
     let cluster = Cluster::start(tests::Options::default()).await?;
-    let key = |part| spell(u128::from(part) * u128::from(KEY_COUNT) / u128::from(options.regions));
+    let key = |part| first_key(part, options.regions);
     if options.regions > 1 {
         cluster.client().await?.split((1..options.regions).map(key)).await?;
     }
@@ -55,11 +56,12 @@ pub(crate) async fn measure(options: &Options, summary: &mut Summary) -> Result<
     summary.add("the most that a disaster would lose", format!("{:.1} s", lag.as_secs_f64()));
     cluster.sheaf("feed create all --yes", 0).await?;
     summary.add("from sending a put to its change, at 100 a second", delays(&cluster).await?);
+    summary.add("changes a second of a watch that is behind", grouped(backlog_rate(&cluster).await?));
     Ok(())
 }
 
 async fn put_rate(cluster: &Cluster) -> Result<f64> {
-    let line = format!("bench put --keys {KEY_COUNT} --concurrency 512 --warmup 1s --duration 4s --quiet");
+    let line = format!("{PUTS} --warmup 1s --duration 4s");
     Ok(number(&cluster.json(&line, 0).await?, "/ops/put/per_second"))
 }
 
@@ -100,12 +102,7 @@ async fn delays(cluster: &Cluster) -> Result<Figures> {
         let (mut ticks, mut random) = (interval(Duration::from_millis(10)), types::Random::new(1));
         for _ in 0..COUNT {
             ticks.tick().await;
-            client
-                .put(
-                    spell(u128::from(random.draw()) % u128::from(KEY_COUNT)),
-                    began.elapsed().as_micros().to_string(),
-                )
-                .await?;
+            client.put(spell(random.draw().into()), began.elapsed().as_micros().to_string()).await?;
         }
         anyhow::Ok(())
     };
@@ -123,4 +120,21 @@ async fn delays(cluster: &Cluster) -> Result<Figures> {
     };
     tokio::try_join!(write, read)?;
     Ok(figures)
+}
+
+/// Writes more than a memtable holds, and then reads it.
+async fn backlog_rate(cluster: &Cluster) -> Result<f64> {
+    let client = cluster.client().await?;
+    let cursor = client.watch(KeyRange::ALL, None).next().await?.cursor;
+    let line = format!("{PUTS} --value-size 1024 --warmup 0s --ops 80k");
+    cluster.json(&line, 0).await?;
+    client.delete("end").await?;
+    let (mut watch, began, mut count) = (client.watch(KeyRange::ALL, Some(cursor)), Instant::now(), 0);
+    loop {
+        let changes = watch.next().await?.changes;
+        count += changes.len();
+        if changes.iter().any(|it| matches!(it.edit, Edit::Delete { .. })) {
+            return Ok(count as f64 / began.elapsed().as_secs_f64());
+        }
+    }
 }

@@ -8,7 +8,7 @@ use std::{
     cell::{Cell, RefCell},
     ops::Range,
     rc::Rc,
-    time::{Duration, Instant},
+    time::{Duration, Instant, SystemTime},
 };
 
 use anyhow::{Context, Result, bail, ensure};
@@ -38,6 +38,7 @@ pub(super) struct Load {
     pub(super) done_count: Cell<u64>,
     pub(super) failed_count: Cell<u64>,
     pub(super) watched_count: Cell<u64>,
+    watched_until: Cell<Option<SystemTime>>,
 }
 
 /// The numbers of a key's last writes. The first two differ for good after a write with an unknown outcome, and then no other follows.
@@ -53,8 +54,9 @@ impl Load {
     pub(super) async fn fill(client: Client, key_count: usize) -> Result<Load> {
         let (keys, noise) =
             ((0..key_count).map(|_| Writes::default()).collect(), tests::noise(1, NOISE_BYTES));
-        let (latencies, done_count, failed_count, watched_count) = Default::default();
-        let load = Load { client, keys, noise, latencies, done_count, failed_count, watched_count };
+        let (latencies, done_count, failed_count, watched_count, watched_until) = Default::default();
+        let load =
+            Load { client, keys, noise, latencies, done_count, failed_count, watched_count, watched_until };
         let pairs = |page: Range<usize>| page.filter_map(|at| Some((load.key(at), load.value(at, 0)?)));
         load.for_all(async |page| {
             eventually("a page", TIMEOUT, async || Ok(load.client.batch_put(pairs(page.clone())).await?))
@@ -92,11 +94,19 @@ impl Load {
     pub(super) async fn consume(&self, mut watch: Watch) -> Result<()> {
         loop {
             match watch.next().await {
-                Ok(next) => next.changes.into_iter().try_for_each(|change| self.check_change(change.edit))?,
+                Ok(next) => {
+                    next.changes.into_iter().try_for_each(|change| self.check_change(change.edit))?;
+                    let millis = next.cursor.position.ts.time().0;
+                    self.watched_until.set(Some(SystemTime::UNIX_EPOCH + Duration::from_millis(millis)));
+                }
                 Err(WatchError::Unavailable(cause)) => println!("the watch waits: {cause}"),
                 Err(error) => return Err(error.into()),
             }
         }
+    }
+
+    pub(super) fn watch_lag(&self) -> Duration {
+        self.watched_until.get().and_then(|time| time.elapsed().ok()).unwrap_or_default()
     }
 
     fn check_change(&self, edit: Edit) -> Result<()> {

@@ -235,6 +235,7 @@ impl Soak<'_> {
             minute,
             per_second: is_loaded.then_some(new_count as f64 / seconds),
             p99_millis: self.load.take_p99().map(|time| 1e3 * time.as_secs_f64()),
+            watch_lag_seconds: self.load.watch_lag().as_secs_f64(),
             stores: Vec::new(),
         };
         for at in 0..self.options.stores {

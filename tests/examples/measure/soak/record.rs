@@ -20,6 +20,8 @@ pub(super) struct Point {
     /// `None`: the load has ended.
     pub(super) per_second: Option<f64>,
     pub(super) p99_millis: Option<f64>,
+    /// The age of the watch's position.
+    pub(super) watch_lag_seconds: f64,
     /// `None`: the store is down.
     pub(super) stores: Vec<Option<Usage>>,
 }
@@ -80,6 +82,7 @@ pub(super) fn draw(points: &[Point], path: &Path) -> Result<()> {
     let charts = [
         ("requests a second", vec![line(labels.len(), f64::min, &|point| point.per_second)]),
         ("p99, ms", vec![line(labels.len(), f64::max, &|point| point.p99_millis)]),
+        ("lag of the watch, s", vec![line(labels.len(), f64::max, &|point| Some(point.watch_lag_seconds))]),
         ("memory, MB", of_stores(|it| it.memory_bytes / 1e6)),
         ("open files", of_stores(|it| it.open_files)),
         ("disk, MB", of_stores(|it| it.disk_bytes / 1e6)),
