@@ -18,6 +18,10 @@ pub(crate) const AWAIT_MAX: Duration = Duration::from_millis(1_200);
 pub(crate) const RETRY_PAUSE: Duration = Duration::from_millis(50);
 pub(crate) const RETRY_PAUSE_MAX: Duration = Duration::from_millis(400);
 
+/// The longest that such calls wait for the answer of a store that led some keys last time. A silent store delays a watch by
+/// this time once.
+pub(crate) const LEADER_WAIT_MAX: Duration = Duration::from_secs(1);
+
 /// The least pause between two rounds ...
 pub(crate) const ROUND_PAUSE: Duration = Duration::from_millis(2);
 /// ... and the pause for each change of the last round, up to a limit. Under load, rounds are then few and large.
