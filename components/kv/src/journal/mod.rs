@@ -27,6 +27,11 @@ use crate::keys::{EngineRange, KIND_JOURNAL_HEAD, KIND_JOURNAL_ROW};
 /// The position and the size at the end of a row's key.
 const SUFFIX_BYTES: usize = Position::BYTES + size_of::<u32>();
 
+/// The most bytes that a trim deletes row by row. For a range, the engine scans the rows again while all writes wait.
+const LISTED_BYTES_MAX: u64 = 256 << 10;
+/// The most rows, likewise.
+const LISTED_ROWS_MAX: usize = 256;
+
 /// The extent of the rows under one anchor. Its value is two positions and eight bytes, big-endian.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Head {
@@ -46,6 +51,8 @@ pub struct Trim {
     size_bytes: u64,
     /// The first row that stays, or `upto`.
     next: Position,
+    /// The position and size of each row, if they are few.
+    rows: Option<Vec<(Position, u64)>>,
 }
 
 impl Head {
@@ -102,18 +109,25 @@ impl Head {
         row_count_left: &mut usize,
         snapshot: &dyn KvSnapshot,
     ) -> engine::Result<Trim> {
-        let whole =
-            Trim { head: self.clone(), upto: self.newest, size_bytes: self.size_bytes, next: self.newest };
+        let whole = Trim {
+            head: self.clone(),
+            upto: self.newest,
+            size_bytes: self.size_bytes,
+            next: self.newest,
+            rows: None,
+        };
         if self.newest <= old {
             return Ok(whole);
         }
-        let mut trim = Trim { upto: Position::default(), size_bytes: 0, ..whole };
+        let mut trim = Trim { upto: Position::default(), size_bytes: 0, rows: Some(Vec::new()), ..whole };
         self.scan(Position::default(), self.newest, snapshot, |position, size_bytes, _| {
             let goes = *row_count_left > 0 && position <= old;
             trim.next = position;
             if goes {
                 (trim.upto, trim.size_bytes) = (position, trim.size_bytes + size_bytes);
                 *row_count_left -= 1;
+                trim.rows.take_if(|rows| rows.len() == LISTED_ROWS_MAX || trim.size_bytes > LISTED_BYTES_MAX);
+                trim.rows.iter_mut().for_each(|rows| rows.push((position, size_bytes)));
             }
             goes
         })?;
@@ -122,7 +136,15 @@ impl Head {
 
     /// Removes rows, and with the last one the head. The caller raises the region's floor in the same batch.
     pub fn trim(self, trim: &Trim, batch: &mut KvBatch) {
-        batch.delete_range(&[&prefix(KIND_JOURNAL_ROW, &self.anchor)], &[&self.key_behind(trim.upto)]);
+        // A late commit may have added a row that the list lacks. It lies below the floor, and a later trim finds it.
+        match trim.rows.as_ref().filter(|_| trim.upto < self.newest) {
+            Some(rows) => rows
+                .iter()
+                .for_each(|(position, size_bytes)| batch.delete(&[&self.row_key(*position, *size_bytes)])),
+            None => {
+                batch.delete_range(&[&prefix(KIND_JOURNAL_ROW, &self.anchor)], &[&self.key_behind(trim.upto)])
+            }
+        }
         if trim.upto >= self.newest {
             batch.delete(&[&prefix(KIND_JOURNAL_HEAD, &self.anchor)]);
         } else {
@@ -176,9 +198,13 @@ impl Head {
     }
 
     fn key_behind(&self, position: Position) -> Vec<u8> {
+        self.row_key(position, u64::MAX)
+    }
+
+    fn row_key(&self, position: Position, size_bytes: u64) -> Vec<u8> {
         let mut key = prefix(KIND_JOURNAL_ROW, &self.anchor);
         position.put(&mut key);
-        key.put_u32(u32::MAX);
+        key.put_u32(u32::try_from(size_bytes).unwrap_or(u32::MAX));
         key
     }
 }
@@ -212,4 +238,38 @@ fn prefix(kind: u8, anchor: &[u8]) -> Vec<u8> {
     key.push(kind);
     key.extend_from_slice(&anchor);
     key
+}
+
+#[cfg(test)]
+mod tests {
+    use engine::{KvOp, mem::MemDisk};
+    use types::txn::Timestamp;
+
+    use super::*;
+
+    #[test]
+    fn a_small_trim_deletes_no_range_and_a_late_row_goes_with_the_next() {
+        let (kv, at) = (MemDisk::new().open().1, |ts| Position { ts: Timestamp(ts), ..Position::default() });
+        let mut head = Head { anchor: "a".into(), oldest: at(2), newest: at(2), size_bytes: 0 };
+        let mut batch = KvBatch::new();
+        (1..=400).for_each(|half| head.add_row(at(2 * half), b"change", &mut batch));
+        kv.write(&batch).unwrap();
+        for (old, late, deletes_range, left_count) in
+            [(20, Some(5), false, 391), (40, None, false, 380), (700, None, true, 50)]
+        {
+            let trim = head.plan_trim(at(old), &mut 1_000, &*kv.snapshot()).unwrap();
+            let (mut batch, mut sizes) = (KvBatch::new(), Vec::new());
+            late.into_iter().for_each(|ts| head.add_row(at(ts), b"change", &mut batch));
+            head.trim(&trim, &mut batch);
+            assert_eq!(batch.ops().any(|op| matches!(op, KvOp::DeleteRange { .. })), deletes_range);
+            kv.write(&batch).unwrap();
+            head = Head::read(b"a", |key| kv.get(key)).unwrap().unwrap();
+            let note = |_, size_bytes, _: &[u8]| {
+                sizes.push(size_bytes);
+                true
+            };
+            head.scan(at(0), head.newest, &*kv.snapshot(), note).unwrap();
+            assert_eq!((sizes.len(), sizes.iter().sum()), (left_count, head.size_bytes));
+        }
+    }
 }

@@ -3,7 +3,7 @@
 //! **Invariant:** a backlog serves only calls with its feed and its keys. The rows up to a resolved position are complete for those
 //! keys alone, and for them no election, split or merge changes that.
 
-use kv::journal::Merge;
+use kv::journal::{Head, Merge};
 use types::{
     Instant, KeyRange,
     feed::{JournalCall, Position},
@@ -22,24 +22,43 @@ pub(super) struct Backlogs(Vec<Backlog>);
 struct Backlog {
     feed_id: u64,
     keys: KeyRange,
-    merge: Merge,
+    reading: Reading,
     /// The end of its last page. The next call begins there, or earlier if the page of another store was shorter.
     upto: Position,
     until: Instant,
     room: Reservation,
 }
 
+/// The work that one page leaves to the next.
+#[derive(Default)]
+pub(super) struct Reading {
+    pub(super) merge: Merge,
+    /// The heads of all anchors in `covered` that have rows up to `resolved`.
+    pub(super) heads: Vec<Head>,
+    pub(super) covered: Vec<KeyRange>,
+    pub(super) resolved: Position,
+}
+
+impl Reading {
+    fn size_bytes(&self) -> usize {
+        self.merge.size_bytes()
+            + self.heads.capacity() * size_of::<Head>()
+            + self.heads.iter().map(|head| head.anchor.len()).sum::<usize>()
+            + self.covered.capacity() * size_of::<KeyRange>()
+    }
+}
+
 impl Backlogs {
-    /// Returns the merge that a call continues, or a new one.
-    pub(super) fn take(&mut self, call: &JournalCall) -> Merge {
+    /// Returns the reading that a call continues, or a new one.
+    pub(super) fn take(&mut self, call: &JournalCall) -> Reading {
         let continued = self.0.iter().enumerate().filter(|(_, it)| {
             let is_alike = it.feed_id == call.feed_id && it.keys == call.keys;
-            is_alike && (it.merge.after()..=it.upto).contains(&call.after)
+            is_alike && (it.reading.merge.after()..=it.upto).contains(&call.after)
         });
-        let nearest = continued.max_by_key(|(_, it)| it.merge.after()).map(|(at, _)| at);
-        let mut merge = nearest.map(|at| self.0.remove(at).merge).unwrap_or_default();
-        merge.advance(call.after);
-        merge
+        let nearest = continued.max_by_key(|(_, it)| it.reading.merge.after()).map(|(at, _)| at);
+        let mut reading = nearest.map(|at| self.0.remove(at).reading).unwrap_or_default();
+        reading.merge.advance(call.after);
+        reading
     }
 
     /// Returns the bytes that a call may read ahead under each anchor. It leaves half of the free memory to other watches.
@@ -48,19 +67,19 @@ impl Backlogs {
             / anchor_count.max(1)
     }
 
-    /// Keeps the merge of a page that ends at `upto`, if its watch is behind and there is room.
-    pub(super) fn keep(&mut self, call: &JournalCall, merge: Merge, upto: Position, parts: &Parts) {
+    /// Keeps the reading of a page that ends at `upto`, if its watch is behind and there is room.
+    pub(super) fn keep(&mut self, call: &JournalCall, reading: Reading, upto: Position, parts: &Parts) {
         // Only a full page, of whichever store, leaves the cursor at a row.
         let is_behind = upto < call.upto || call.after != Position::end_of(call.after.ts);
         let (feed_id, keys) = (call.feed_id, call.keys.clone());
         let size_bytes =
-            size_of::<Backlog>() + keys.start_key.len() + keys.end_key.len() + merge.size_bytes();
+            size_of::<Backlog>() + keys.start_key.len() + keys.end_key.len() + reading.size_bytes();
         if is_behind
             && size_bytes <= self.free_bytes(parts)
             && let Some(room) = parts.ledger.reserve(Account::Reread, size_bytes)
         {
             let until = parts.clock.monotonic() + BACKLOG_LIFE;
-            self.0.push(Backlog { feed_id, keys, merge, upto, until, room });
+            self.0.push(Backlog { feed_id, keys, reading, upto, until, room });
         }
     }
 

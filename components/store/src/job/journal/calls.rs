@@ -20,7 +20,10 @@ use types::{
     txn::Timestamp,
 };
 
-use super::{Parts, backlogs::Backlogs};
+use super::{
+    Parts,
+    backlogs::{Backlogs, Reading},
+};
 use crate::{
     error::{Error, Result},
     journal::{JournalState, Waiter},
@@ -147,7 +150,8 @@ impl Covered {
         let before = Vec::from_iter(
             led.iter().map(|view| view.read(|state| proven_tenure(state, arrived, now, parts))),
         );
-        let snapshot = parts.kv.bulk_snapshot();
+        // It fills the cache: neighbouring anchors share a block in each file, which every seek would otherwise read and decompress.
+        let snapshot = parts.kv.snapshot();
         let now = parts.clock.now();
         let regions = led.iter().zip(before).filter_map(|(view, before)| {
             view.read(|state| {
@@ -168,7 +172,7 @@ impl Covered {
         if answer.floor > call.after {
             return Ok(answer);
         }
-        let page = self.read_page(call, backlogs, parts)?;
+        let page = self.read_page(call, &answer.covered, backlogs, parts)?;
         answer.upto = page.upto();
         for row in page.into_rows() {
             let mut bytes = Vec::new();
@@ -179,15 +183,25 @@ impl Covered {
         Ok(answer)
     }
 
-    fn read_page(&self, call: &JournalCall, backlogs: &mut Backlogs, parts: &Parts) -> Result<RowPage> {
+    fn read_page(
+        &self,
+        call: &JournalCall,
+        covered: &[KeyRange],
+        backlogs: &mut Backlogs,
+        parts: &Parts,
+    ) -> Result<RowPage> {
         let bytes_max = parts.ledger.slice_bytes(usize::try_from(call.bytes_max).unwrap_or(usize::MAX));
-        let (mut page, mut merge) = (RowPage::new(call.upto, bytes_max), backlogs.take(call));
-        let mut heads = self.heads(parts)?;
+        let (mut page, mut reading) = (RowPage::new(call.upto, bytes_max), backlogs.take(call));
+        if reading.resolved < call.upto || reading.covered != covered {
+            (reading.heads, reading.covered, reading.resolved) =
+                (self.heads(parts)?, covered.to_vec(), call.upto);
+        }
+        let Reading { merge, heads, .. } = &mut reading;
         heads.retain(|head| head.newest > call.after);
         merge
-            .fill(&mut page, &heads, backlogs.ahead_bytes(bytes_max, heads.len(), parts), &*self.snapshot)
+            .fill(&mut page, heads, backlogs.ahead_bytes(bytes_max, heads.len(), parts), &*self.snapshot)
             .map_err(|(head, error)| failed(self.find(&head.anchor), error, parts))?;
-        backlogs.keep(call, merge, page.upto(), parts);
+        backlogs.keep(call, reading, page.upto(), parts);
         Ok(page)
     }
 

@@ -38,9 +38,9 @@ fn a_page_of_a_late_watch_does_not_scan_every_region() {
     for consumer in &mut consumers {
         assert!(consumer.drain(&mut cluster).unwrap() == changes);
     }
-    // Each page scans the heads. A scan of a journal serves several pages.
+    // A scan of the heads, or of a journal, serves several pages.
     let (scan_count, page_count) = (cluster.disk(FIRST).0.scan_count() - before, 2 * 40 * 12);
-    assert!(scan_count < page_count * 3 / 2, "{scan_count} scans for {page_count} pages");
+    assert!(scan_count < page_count / 2, "{scan_count} scans for {page_count} pages");
 }
 
 #[test]
