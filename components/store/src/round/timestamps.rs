@@ -89,11 +89,11 @@ impl TimestampWaits {
 impl RaftWorker {
     /// Decides about the writes that have waited for this timestamp. `None`: placement has given none.
     pub(super) fn on_timestamp(&mut self, timestamp: Option<u64>) {
+        self.shared.health.on_timestamp_question(self.shared.clock.monotonic(), timestamp);
         self.timestamp_waits.is_answering = true;
         for (admitted, need) in std::mem::take(&mut self.timestamp_waits.asked) {
             let region_id = admitted.proposal.context.region_id;
             let peer = self.peers.get_mut(&region_id);
-            timestamp.into_iter().for_each(|timestamp| self.shared.health.note_timestamp(timestamp));
             let decided = match (timestamp, need) {
                 (None, _) => Err(Error::busy("placement gives no timestamp, which this write needs")),
                 (Some(timestamp), Need::ClientId(check)) => check.decide(timestamp, peer),

@@ -50,8 +50,7 @@ impl Store {
     }
 
     fn on_timestamp(&self, answer: Option<u64>) {
-        answer.into_iter().for_each(|timestamp| self.note_timestamp(timestamp));
-        self.inner.health.on_timestamp_question(self.inner.clock.monotonic(), answer.is_some());
+        self.inner.health.on_timestamp_question(self.inner.clock.monotonic(), answer);
         let newest = self.newest_timestamp();
         let mut waiting = self.inner.txns.unconfirmed.lock();
         let Unconfirmed { mut requests, asked_count } = std::mem::take(&mut *waiting);

@@ -173,11 +173,12 @@ impl OwnHealth {
         self.newest_timestamp.fetch_max(timestamp, Ordering::Relaxed);
     }
 
-    /// Notes the end of a question for a timestamp, for which transactions have waited.
-    pub(crate) fn on_timestamp_question(&self, now: Instant, is_answered: bool) {
+    /// Notes placement's answer to a question for a timestamp, or that there was none.
+    pub(crate) fn on_timestamp_question(&self, now: Instant, answer: Option<u64>) {
+        answer.into_iter().for_each(|timestamp| self.note_timestamp(timestamp));
         let mut failed = self.failed_questions.lock();
         let recent = failed.filter(|(_, last)| now.since(*last) < TIMESTAMP_FAILURE_KEPT);
-        *failed = (!is_answered).then(|| (recent.map_or(now, |(first, _)| first), now));
+        *failed = answer.is_none().then(|| (recent.map_or(now, |(first, _)| first), now));
     }
 
     /// Returns whether such questions keep failing.

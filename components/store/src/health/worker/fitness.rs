@@ -99,7 +99,7 @@ impl Liveness {
         let usual = live().map(|store| store.link.reported.round_trip_micros);
         fitness.links.judge(now, &mut fitness.round_trips, usual);
         fitness.is_failure_excused |= of_most(live().map(|store| has_failure(store.unfitness)));
-        // Transactions need placement. Only behind a broken link can another store do better.
+        // Transactions and feeds need placement. Only behind a broken link can another store do better.
         let is_cut_off = self.stores.values().any(|store| !store.is_connected(now));
         let lacks_timestamps = is_cut_off && self.parts.health.lacks_timestamps(now);
         fitness.stuck = fitness.stuck.and(Reason::NoTimestamps, lacks_timestamps);

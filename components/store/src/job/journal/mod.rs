@@ -68,7 +68,7 @@ impl Worker for JournalWorker {
                 JournalMail::Look => self.next_look = Some(now),
                 JournalMail::Opened => _ = self.next_look.get_or_insert(now + JOURNAL_LOOK_INTERVAL),
                 JournalMail::Timestamp(answer) => {
-                    answer.into_iter().for_each(|timestamp| self.parts.health.note_timestamp(timestamp));
+                    self.parts.health.on_timestamp_question(now, answer);
                     self.next_question = Some(now + JOURNAL_CLOCK_INTERVAL);
                 }
                 JournalMail::Call(request) => calls.push(*request),
