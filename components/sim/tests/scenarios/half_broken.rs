@@ -8,6 +8,7 @@ use sim::world::network::Flaw;
 use store::{Lane, Reason};
 use types::{
     KeyRange,
+    feed::{Feed, FeedsChange},
     txn::{ReadAt, TxnQuery},
 };
 
@@ -269,17 +270,35 @@ fn stores_that_swap_their_addresses_are_listed_at_the_new_ones() -> Result<(), V
     Ok(())
 }
 
+fn cut_leader_from_placement(scene: &mut Scene) -> HostId {
+    let placement = leader(scene, RegionId::PLACEMENT).expect("placement is led");
+    let host =
+        scene.world.hosts().find(|host| *host != placement && led_count(scene, *host) > 0).expect("a leader");
+    scene.world.network().cut(Site::Host(host), Site::Host(placement));
+    scene.world.network().cut(Site::Host(placement), Site::Host(host));
+    host
+}
+
+#[test]
+fn a_leader_that_does_not_reach_placement_hands_a_feed_over() -> Result<(), Violation> {
+    let mut scene = begin_spread(1, store::Config::default())?;
+    let created = Some(Feed { name: "all".to_owned(), range: KeyRange::ALL, ..Feed::default() });
+    let change = ChangeSettings::of_feeds(FeedsChange { created, ..FeedsChange::default() });
+    call_placement(&mut scene, HostId(0), change)?.expect("a feed");
+    pass(&mut scene, Duration::from_secs(3))?;
+    let host = cut_leader_from_placement(&mut scene);
+    pass(&mut scene, SERVES_AFTER)?;
+    assert!(is_unfit(&scene, host, Reason::NoTimestamps) && led_count(&scene, host) == 0);
+    for region_id in scene.world.client_regions() {
+        assert!(serves(&mut scene, region_id, 10)?, "region {region_id}");
+    }
+    Ok(())
+}
+
 #[test]
 fn a_leader_that_does_not_reach_placement_hands_its_transactions_over() -> Result<(), Violation> {
     let mut scene = begin_spread(1, store::Config::default())?;
-    let placement = leader(&scene, RegionId::PLACEMENT).expect("placement is led");
-    let host = scene
-        .world
-        .hosts()
-        .find(|host| *host != placement && led_count(&scene, *host) > 0)
-        .expect("a leader");
-    scene.world.network().cut(Site::Host(host), Site::Host(placement));
-    scene.world.network().cut(Site::Host(placement), Site::Host(host));
+    let host = cut_leader_from_placement(&mut scene);
     let end = scene.world.now() + SERVES_AFTER;
     while let Some(region_id) =
         scene.world.client_regions().into_iter().find(|id| leader(&scene, *id) == Some(host))
