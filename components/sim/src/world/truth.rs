@@ -47,10 +47,9 @@ impl Truth {
                         new_pairs.push((key, stored.user_value));
                     }
                 }
-                KvOp::DeleteRange { end_key, .. } => {
-                    self.trimmed = self.trimmed.max(parse_row_key(end_key).unwrap_or_default().0);
+                KvOp::Delete { key } | KvOp::DeleteRange { end_key: key, .. } => {
+                    self.trimmed = self.trimmed.max(parse_row_key(key).unwrap_or_default().0);
                 }
-                KvOp::Delete { .. } => {}
             }
         }
         for pair in new_pairs {
