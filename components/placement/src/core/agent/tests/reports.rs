@@ -62,6 +62,27 @@ fn a_lost_report_is_repeated() {
 }
 
 #[test]
+fn refused_reports_back_off_until_placement_has_a_leader_again() {
+    /// Refuses every report for three seconds, and counts them.
+    fn refuse(bench: &mut Bench) -> usize {
+        let step = |_: &u32| {
+            let sent = bench.pass(Duration::from_millis(10));
+            sent.first().map(|(to, id, _)| bench.respond(to.0, *id, not_leader(None))).is_some()
+        };
+        (0..300).filter(step).count()
+    }
+    let mut bench = Bench::new();
+    bench.report(&[region(2, "", "", 1)]);
+    assert_eq!(refuse(&mut bench), 60, "an election must not delay the report");
+    assert_eq!(refuse(&mut bench), 10, "retries back off");
+    bench.agent.on_leader(bench.now, Some(StoreId(3)), None);
+    let (id, report) = reports_of(bench.round()).pop().expect("the new leader waits for the report");
+    bench.acknowledge(3, id, report.number, 5);
+    bench.report(&[region(2, "", "", 2)]);
+    assert_eq!(refuse(&mut bench), 60);
+}
+
+#[test]
 fn a_report_waits_as_long_as_a_late_answer_has_taken() {
     let mut bench = Bench::new();
     bench.report(&[region(2, "", "", 1)]);
