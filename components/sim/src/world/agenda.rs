@@ -71,6 +71,12 @@ impl Agenda {
         self.events.insert((at, self.added), event);
     }
 
+    /// Plans the restart of a process that has just ended. One that was planned for an earlier process would cut its downtime short.
+    pub(crate) fn restart(&mut self, at: Moment, host: HostId) {
+        self.events.retain(|_, event| !matches!(event, Event::Start(other) if *other == host));
+        self.add(at, Event::Start(host));
+    }
+
     pub(crate) fn take_first(&mut self) -> Option<(Moment, Event)> {
         self.events.pop_first().map(|((at, _), event)| (at, event))
     }

@@ -159,7 +159,7 @@ impl World {
         self.end_process(id);
         let rng = &mut self.disk_rng;
         self.hosts[id.0].disk.crash(&mut |bound| rng.below(bound));
-        self.agenda.add(self.now + down, Event::Start(id));
+        self.agenda.restart(self.now + down, id);
     }
 
     /// Cuts the power of several machines at once. They restart after `down`. The other ends of their connections do
@@ -180,7 +180,7 @@ impl World {
             let rng = &mut self.disk_rng;
             host.disk.power_loss(&mut |bound| rng.below(bound));
             let down = down + self.rng.skewed(Duration::from_millis(1), Duration::from_millis(500));
-            self.agenda.add(self.now + down, Event::Start(*id));
+            self.agenda.restart(self.now + down, *id);
         }
     }
 
@@ -385,7 +385,7 @@ impl World {
         }
         self.counters.stops += 1;
         let down = self.rng.skewed(Duration::from_millis(10), Duration::from_secs(2));
-        self.agenda.add(self.now + down, Event::Start(id));
+        self.agenda.restart(self.now + down, id);
         Step::Host(id)
     }
 

@@ -37,3 +37,17 @@ fn leaders_leave_a_full_store_alone() -> Result<(), Violation> {
 fn no_split_ends_the_service_beside_a_dead_store_and_a_quarantine() -> Result<(), Violation> {
     play(3, 1, &[(Follower, Fault::Killed), (Follower, Fault::Quarantine)])
 }
+
+#[test]
+fn the_restart_of_an_earlier_fault_does_not_end_an_outage() -> Result<(), Violation> {
+    for fault in [Fault::Killed, Fault::PoweredOff] {
+        let mut scene = begin(1)?;
+        scene.clients.stop();
+        // The outage starts these stores at once, and then stops one.
+        scene.world.hosts().for_each(|host| scene.world.crash(host, Duration::from_secs(5)));
+        let length = Duration::from_secs(6);
+        Outage { faults: vec![(Follower, fault)], keeps_faults: false, length }.play(&mut scene, 1)?;
+        assert_eq!(scene.world.hosts().filter(|host| !scene.world.is_awake(*host)).count(), 1, "{fault:?}");
+    }
+    Ok(())
+}
