@@ -8,7 +8,10 @@
 //! | `job/journal` | answers the calls of watches, reads ahead for them, spreads the feeds, and chooses the rows to trim |
 
 use std::{
-    sync::{Arc, atomic::AtomicBool},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicU64, Ordering},
+    },
     time::Duration,
 };
 
@@ -38,6 +41,8 @@ pub(crate) struct Journals {
     /// The feeds and the setting `change_life`, as placement has sent them last.
     pub(crate) settings: Mutex<(Arc<Feeds>, Duration)>,
     pub(crate) is_disk_full: AtomicBool,
+    /// The bytes that appliers have added since the last survey of the journals.
+    pub(crate) new_bytes: AtomicU64,
     pub(crate) waiters: Mutex<Vec<Waiter>>,
 }
 
@@ -57,9 +62,10 @@ impl JournalState {
 }
 
 impl Journals {
-    /// Answers the calls that have waited for these rows.
-    pub(crate) fn on_written(&self, rows: &[(Arc<Region>, Position)]) {
+    /// Counts these rows, and answers the calls that have waited for them.
+    pub(crate) fn on_written(&self, rows: &[(Arc<Region>, Position)], size_bytes: usize) {
         if !rows.is_empty() {
+            self.new_bytes.fetch_add(size_bytes as u64, Ordering::Relaxed);
             self.wake(|it| {
                 rows.iter().any(|(region, last)| *last > it.after && region.range.overlaps(&it.keys))
             });

@@ -684,6 +684,10 @@ pub(crate) const JOURNAL_CLOCK_INTERVAL: Duration = Duration::from_millis(100);
 /// The interval at which such a store looks for regions that lack a feed, and for journals to trim.
 pub(crate) const JOURNAL_LOOK_INTERVAL: Duration = Duration::from_secs(1);
 
+/// The anchors that a store's surveys of its journals read on average. Each write leaves a version of a head, so a busy anchor costs a
+/// seek in every file of level 0, and watches wait meanwhile.
+pub(crate) const SURVEYED_ANCHORS_PER_SECOND: usize = 256;
+
 /// The regions to which one look proposes the list of feeds. Each of them wakes.
 pub(crate) const FEED_PROPOSALS_MAX: usize = 2_048;
 

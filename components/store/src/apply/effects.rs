@@ -39,6 +39,8 @@ pub(crate) struct Effects {
     pub(super) claims: Vec<Claim>,
     /// The last journal row of each entry with changes.
     pub(super) journal_rows: Vec<(Arc<Region>, Position)>,
+    /// The bytes of all journal rows and their heads.
+    pub(super) journal_bytes: usize,
     pub(super) has_new_journal: bool,
     pub(crate) reads: Vec<(RegionId, ConfirmedRead)>,
     /// Region commands that were reached.

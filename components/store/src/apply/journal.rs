@@ -41,7 +41,9 @@ impl Applier {
         effects: &mut Effects,
     ) -> kv::Result<()> {
         let head = &mut self.journal.as_mut().expect("a region keeps its journal").head;
+        let before_bytes = round.batch().size_bytes();
         let last = capture.write(&self.region, self.state.position.index, head, engine, round)?;
+        effects.journal_bytes += round.batch().size_bytes() - before_bytes;
         effects.journal_rows.extend(last.map(|last| (Arc::clone(&self.region), last)));
         Ok(())
     }

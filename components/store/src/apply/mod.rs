@@ -275,7 +275,8 @@ impl ApplyWorker {
         }
         // 5. Answers.
         self.effects.claims.clear();
-        self.parts.journals.on_written(&std::mem::take(&mut self.effects.journal_rows));
+        let journal_bytes = std::mem::take(&mut self.effects.journal_bytes);
+        self.parts.journals.on_written(&std::mem::take(&mut self.effects.journal_rows), journal_bytes);
         let applied = self.parts.clock.monotonic();
         for (times, count) in std::mem::take(&mut self.effects.timed) {
             self.parts.stages.record(times, applied, count);

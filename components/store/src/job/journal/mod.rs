@@ -13,7 +13,7 @@ use actor::{Clock, Now, Worker};
 use engine::KvEngine;
 use types::{Command, Instant, KeyRange, feed::Feeds};
 
-use self::backlogs::Backlogs;
+use self::{backlogs::Backlogs, trim::Trimmer};
 use crate::{
     config::Config,
     damage::Damage,
@@ -54,6 +54,7 @@ pub(crate) struct JournalWorker {
     /// The calls that wait until a quorum confirms this store's leaders, each with the time of its next attempt.
     unconfirmed: Vec<(Instant, JournalRequest)>,
     backlogs: Backlogs,
+    trimmer: Trimmer,
 }
 
 impl Worker for JournalWorker {
@@ -65,7 +66,7 @@ impl Worker for JournalWorker {
             self.unconfirmed.extract_if(.., |(at, _)| *at <= now).map(|it| it.1).collect();
         for mail in mail.drain(..) {
             match mail {
-                JournalMail::Look => self.next_look = Some(now),
+                JournalMail::Look => (self.next_look, self.trimmer) = (Some(now), Trimmer::default()),
                 JournalMail::Opened => _ = self.next_look.get_or_insert(now + JOURNAL_LOOK_INTERVAL),
                 JournalMail::Timestamp(answer) => {
                     self.parts.health.on_timestamp_question(now, answer);
@@ -90,8 +91,10 @@ impl Worker for JournalWorker {
         if self.next_look.is_some_and(|at| at <= now) {
             let (feeds, life) = self.parts.journals.settings.lock().clone();
             let is_needed = self.spread(now, &feeds) || self.has_feeds();
-            let pause =
-                trim::look(&feeds, life, &self.parts).or_else(|| is_needed.then_some(JOURNAL_LOOK_INTERVAL));
+            let pause = self
+                .trimmer
+                .look(now, &feeds, life, &self.parts)
+                .or_else(|| is_needed.then_some(JOURNAL_LOOK_INTERVAL));
             self.next_look = pause.map(|pause| self.parts.clock.monotonic() + pause);
         }
     }
@@ -120,6 +123,7 @@ impl JournalWorker {
             next_question: Some(Instant::ZERO),
             unconfirmed: Vec::new(),
             backlogs: Backlogs::default(),
+            trimmer: Trimmer::default(),
         }
     }
 

@@ -85,3 +85,26 @@ fn journals_of_the_same_age_are_not_trimmed_at_once() {
     cluster.pass(4 * SECOND);
     assert_eq!(journal_bytes(&cluster, FIRST), 0);
 }
+
+#[test]
+fn many_journals_are_surveyed_seldom_and_a_burst_or_a_full_disk_does_not_wait() {
+    let (mut cluster, regions) = with_regions(1_300);
+    cluster.is_forgetful = true;
+    let free_bytes = cluster.store(FIRST).reserve_bytes() + (64 << 20);
+    cluster.set_free_bytes(FIRST, free_bytes);
+    write(&mut cluster, &regions, 1);
+    cluster.pass(30 * SECOND);
+    let before = cluster.disk(FIRST).0.scan_count();
+    cluster.pass(20 * SECOND);
+    assert_eq!(cluster.disk(FIRST).0.scan_count() - before, 4, "one survey in five seconds");
+
+    let (key, value) = (format!("k{:06}", regions[0].0), "v".repeat(200_000));
+    for _ in 0..3 {
+        (0..free_bytes / 7 / 200_000).for_each(|_| run(&mut cluster, regions[0], put(&key, &value)));
+        cluster.pass(SECOND + SECOND / 4);
+        assert!((free_bytes / 12..free_bytes / 8).contains(&journal_bytes(&cluster, FIRST)));
+    }
+    cluster.set_free_bytes(FIRST, 1);
+    cluster.pass(3 * SECOND);
+    assert_eq!(journal_bytes(&cluster, FIRST), 0);
+}
