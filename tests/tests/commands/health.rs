@@ -228,11 +228,18 @@ async fn a_store_that_opens_or_closes_its_data_says_so_and_degrades_a_cluster() 
         failed_check: None,
         series: &[FEW_COPIES],
     };
-    machines.cluster.client().await?.put("key", "value").await?;
     HEALTHY.wait(&machines.cluster, 0).await?;
 
-    // The last flush hangs, after the listener has closed.
+    // The last flush hangs, after the listener has closed. It needs a write that no earlier flush has taken.
     machines.set_data_hangs(2, true)?;
+    let applied = async || machines.cluster.metrics(2, ["sheaf_apply_requests_total"]).await;
+    let before = applied().await?;
+    machines.cluster.client().await?.put("key", "value").await?;
+    eventually("the store to apply it", END_TIMEOUT, async || {
+        ensure!(applied().await? > before, "it has not");
+        Ok(())
+    })
+    .await?;
     machines.cluster.signal(2, Signal::TERM)?;
     says("status", 3, "").await?;
     says("check", 3, "").await?;
