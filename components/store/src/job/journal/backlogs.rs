@@ -3,9 +3,10 @@
 //! **Invariant:** a backlog serves only calls with its feed and its keys. The rows up to a resolved position are complete for those
 //! keys alone, and for them no election, split or merge changes that.
 
+use bytes::Bytes;
 use kv::journal::{Head, Merge};
 use types::{
-    Instant, KeyRange,
+    Instant, KeyRange, RangeSet,
     feed::{JournalCall, Position},
 };
 
@@ -33,10 +34,10 @@ struct Backlog {
 #[derive(Default)]
 pub(super) struct Reading {
     pub(super) merge: Merge,
-    /// The heads of all anchors in `covered` that have rows up to `resolved`.
+    /// The heads of all anchors in `scanned` that have rows up to `resolved`.
     pub(super) heads: Vec<Head>,
-    pub(super) covered: Vec<KeyRange>,
-    pub(super) resolved: Position,
+    pub(super) scanned: RangeSet,
+    resolved: Position,
 }
 
 impl Reading {
@@ -44,7 +45,7 @@ impl Reading {
         self.merge.size_bytes()
             + self.heads.capacity() * size_of::<Head>()
             + self.heads.iter().map(|head| head.anchor.len()).sum::<usize>()
-            + self.covered.capacity() * size_of::<KeyRange>()
+            + self.scanned.ranges().count() * 2 * size_of::<(Bytes, KeyRange)>()
     }
 }
 
@@ -58,6 +59,9 @@ impl Backlogs {
         let nearest = continued.max_by_key(|(_, it)| it.reading.merge.after()).map(|(at, _)| at);
         let mut reading = nearest.map(|at| self.0.remove(at).reading).unwrap_or_default();
         reading.merge.advance(call.after);
+        if reading.resolved < call.upto {
+            reading = Reading { merge: reading.merge, resolved: call.upto, ..Reading::default() };
+        }
         reading
     }
 

@@ -125,7 +125,8 @@ fn resolve(
     {
         (answer.upto, answer.lock_ts) = (Position::end_of(ts.previous()), start_ts);
     }
-    answer.newest = covered.heads(parts)?.iter().map(|head| head.newest).fold(answer.newest, Ord::max);
+    answer.newest =
+        covered.heads(&KeyRange::ALL, parts)?.iter().map(|head| head.newest).fold(answer.newest, Ord::max);
     Ok(answer)
 }
 
@@ -192,14 +193,19 @@ impl Covered {
     ) -> Result<RowPage> {
         let bytes_max = parts.ledger.slice_bytes(usize::try_from(call.bytes_max).unwrap_or(usize::MAX));
         let (mut page, mut reading) = (RowPage::new(call.upto, bytes_max), backlogs.take(call));
-        if reading.resolved < call.upto || reading.covered != covered {
-            (reading.heads, reading.covered, reading.resolved) =
-                (self.heads(parts)?, covered.to_vec(), call.upto);
+        let Reading { merge, heads, scanned, .. } = &mut reading;
+        // A retry asks for fewer keys, and leaders change. Neither is a reason to scan the heads of all regions again.
+        let mut missing = covered.iter().filter_map(|range| scanned.rest_of(range));
+        if let Some(mut keys) = missing.next() {
+            missing.for_each(|range| keys.widen(range));
+            heads
+                .extend(self.heads(&keys, parts)?.into_iter().filter(|it| !scanned.contains_key(&it.anchor)));
+            scanned.extend(covered.iter().cloned());
         }
-        let Reading { merge, heads, .. } = &mut reading;
         heads.retain(|head| head.newest > call.after);
+        let heads = Vec::from_iter(heads.iter().filter(|head| self.find(&head.anchor).is_some()).cloned());
         merge
-            .fill(&mut page, heads, backlogs.ahead_bytes(bytes_max, heads.len(), parts), &*self.snapshot)
+            .fill(&mut page, &heads, backlogs.ahead_bytes(bytes_max, heads.len(), parts), &*self.snapshot)
             .map_err(|(head, error)| failed(self.find(&head.anchor), error, parts))?;
         backlogs.keep(call, reading, page.upto(), parts);
         Ok(page)
@@ -211,8 +217,11 @@ impl Covered {
         JournalAnswer { covered, upto, ..JournalAnswer::default() }
     }
 
-    fn heads(&self, parts: &Parts) -> Result<Vec<Head>> {
-        let mut heads = self.scan(parts, |range| Head::all_in(range, &*self.snapshot))?;
+    fn heads(&self, keys: &KeyRange, parts: &Parts) -> Result<Vec<Head>> {
+        let mut heads = self.scan(parts, |range| match range.overlaps(keys) {
+            true => Head::all_in(&range.intersection(keys), &*self.snapshot),
+            false => Ok(Vec::new()),
+        })?;
         heads.retain(|head| self.find(&head.anchor).is_some());
         Ok(heads)
     }

@@ -72,7 +72,7 @@ impl Trimmer {
         {
             self.survey(now, budget_bytes, feeds, life, parts);
         }
-        let trims = self.plan(feeds, life, parts);
+        let trims = if self.due.is_empty() { Vec::new() } else { self.plan(feeds, life, parts) };
         let paced_count = if is_disk_full { 0 } else { u32::try_from(trims.len()).unwrap_or(u32::MAX) };
         if !trims.is_empty() {
             for (at, trims) in

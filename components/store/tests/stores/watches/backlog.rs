@@ -1,5 +1,8 @@
 //! Old changes in many regions: the cost of reading them, and the pace at which they go.
 
+use store::Responder;
+use types::feed::{JournalCall, JournalStep};
+
 use super::*;
 
 fn with_regions(count: u64) -> (Cluster, Vec<RegionId>) {
@@ -41,6 +44,28 @@ fn a_page_of_a_late_watch_does_not_scan_every_region() {
     // A scan of the heads, or of a journal, serves several pages.
     let (scan_count, page_count) = (cluster.disk(FIRST).0.scan_count() - before, 2 * 40 * 12);
     assert!(scan_count < page_count / 2, "{scan_count} scans for {page_count} pages");
+}
+
+#[test]
+fn a_retry_for_fewer_keys_does_not_scan_the_heads_again() {
+    let (mut cluster, regions) = with_regions(40);
+    let mut consumer = Consumer::begin(&mut cluster, KeyRange::ALL);
+    let changes = write(&mut cluster, &regions, 12);
+    let (before, mut retry_count) = (cluster.disk(FIRST).0.scan_count(), 0);
+    for _ in 0..200 {
+        consumer.watch(&mut cluster, |cluster, id, call| {
+            if call.step == JournalStep::Read {
+                // The first page begins with a part of the regions, as on a store that gains leaders.
+                let part = KeyRange::new(format!("k{:06}", regions[20].0), "");
+                cluster.store(id).ask_journal(JournalCall { part, ..call.clone() }, Responder::new(drop));
+                cluster.settle();
+                retry_count += 1;
+            }
+        });
+    }
+    let scan_count = cluster.disk(FIRST).0.scan_count() - before;
+    assert!(consumer.drain(&mut cluster).unwrap() == changes);
+    assert!(scan_count < retry_count / 2, "{scan_count} scans for {retry_count} retries");
 }
 
 #[test]
