@@ -138,6 +138,9 @@ impl Options {
         // Most reads of a prewrite find no row, and a search of the skip list misses the CPU's caches at each step.
         options.set_memtable_whole_key_filtering(true);
         options.set_memtable_prefix_bloom_ratio(0.01);
+        // A scan steps over this many old versions of a key, and then seeks in every level, which takes about as long. With the
+        // default of 8, a scan over keys that change often seeks for each of them.
+        options.set_max_sequential_skip_in_iterations(64);
         options.set_min_blob_size(self.blob_bytes_min);
         options.set_blob_file_size(self.table_bytes);
         options.set_blob_compression_type(DBCompressionType::Lz4);
@@ -243,7 +246,23 @@ impl Options {
 
 #[cfg(test)]
 mod tests {
+    use rocksdb::{PerfContext, PerfMetric, PerfStatsLevel};
+
     use super::*;
+
+    #[test]
+    fn a_scan_seeks_only_past_a_key_with_very_many_versions() {
+        let folder = tempfile::tempdir().unwrap();
+        let db = rocksdb::DB::open(&Options::default().kv().unwrap(), folder.path()).unwrap();
+        for key in 0..100_u8 {
+            (0..if key == 50 { 500 } else { 40 }).for_each(|_| db.put([key], b"value").unwrap());
+        }
+        rocksdb::perf::set_perf_stats(PerfStatsLevel::EnableCount);
+        let mut counts = PerfContext::default();
+        counts.reset();
+        assert_eq!(db.iterator(rocksdb::IteratorMode::Start).count(), 100);
+        assert_eq!(counts.metric(PerfMetric::SeekOnMemtableCount), 1);
+    }
 
     #[test]
     fn compactions_run_side_by_side_only_where_the_device_has_room_for_them() {
