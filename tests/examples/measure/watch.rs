@@ -5,7 +5,7 @@ use std::{
     time::{Duration, Instant, SystemTime},
 };
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use client::{Edit, KeyRange};
 use tests::{Cluster, Verb, eventually};
 use tokio::time::{interval, sleep};
@@ -65,19 +65,23 @@ async fn put_rate(cluster: &Cluster) -> Result<f64> {
     Ok(number(&cluster.json(&line, 0).await?, "/ops/put/per_second"))
 }
 
+/// Returns the last time that a continuous backup can restore. Fails if it has saved nothing, or has a gap.
+pub(crate) async fn last_restorable(vault: &str) -> Result<SystemTime> {
+    let list: serde_json::Value =
+        serde_json::from_str(&Verb::run(&["backup", "list", vault, "-o", "json"]).await?.output)?;
+    let [span] = tests::items(&list["restorable"]) else {
+        bail!("the continuous backup should restore one span of time, and has {}", list["restorable"]);
+    };
+    Ok(span["to"].as_str().context("a span has no end")?.parse::<jiff::Timestamp>()?.into())
+}
+
 /// Raises `lag` to the highest age of the last restorable time, under the load and until the next save after it.
 async fn followed_put_rate(cluster: &Cluster, lag: &mut Duration) -> Result<f64> {
     let folder = tempfile::tempdir()?;
     let (vault, mut command) = (folder.path().join("vault").display().to_string(), Verb::command()?);
     command.args(["backup", "follow", &vault, "--addr", &cluster.addresses().join(",")]);
     let _follower = command.stdout(Stdio::null()).kill_on_drop(true).spawn()?;
-    let saved = async || {
-        let list: serde_json::Value =
-            serde_json::from_str(&Verb::run(&["backup", "list", &vault, "-o", "json"]).await?.output)?;
-        let time: jiff::Timestamp =
-            list["restorable"][0]["to"].as_str().context("nothing is saved")?.parse()?;
-        anyhow::Ok(SystemTime::from(time))
-    };
+    let saved = async || last_restorable(&vault).await;
     eventually("the first changes", Duration::from_mins(1), async || saved().await.map(drop)).await?;
     let (end, mut last) = (SystemTime::now() + Duration::from_secs(5), saved().await?);
     let sample = async {

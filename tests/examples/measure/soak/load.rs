@@ -35,6 +35,7 @@ pub(super) struct Load {
     keys: Vec<Writes>,
     noise: Bytes,
     latencies: RefCell<Latencies>,
+    pub(super) is_paused: Cell<bool>,
     pub(super) done_count: Cell<u64>,
     pub(super) failed_count: Cell<u64>,
     pub(super) watched_count: Cell<u64>,
@@ -54,9 +55,19 @@ impl Load {
     pub(super) async fn fill(client: Client, key_count: usize) -> Result<Load> {
         let (keys, noise) =
             ((0..key_count).map(|_| Writes::default()).collect(), tests::noise(1, NOISE_BYTES));
-        let (latencies, done_count, failed_count, watched_count, watched_until) = Default::default();
-        let load =
-            Load { client, keys, noise, latencies, done_count, failed_count, watched_count, watched_until };
+        let (latencies, is_paused, done_count, failed_count, watched_count, watched_until) =
+            Default::default();
+        let load = Load {
+            client,
+            keys,
+            noise,
+            latencies,
+            is_paused,
+            done_count,
+            failed_count,
+            watched_count,
+            watched_until,
+        };
         let pairs = |page: Range<usize>| page.filter_map(|at| Some((load.key(at), load.value(at, 0)?)));
         load.for_all(async |page| {
             eventually("a page", TIMEOUT, async || Ok(load.client.batch_put(pairs(page.clone())).await?))
@@ -72,7 +83,8 @@ impl Load {
         let lag_max = Duration::from_secs(IN_FLIGHT_MAX.into()) / rate;
         let send = |number: u64, lag: Duration| {
             let load = Rc::clone(self);
-            async move { if lag > lag_max { Ok(()) } else { load.request(Random::new(number)).await } }
+            let skips = lag > lag_max || load.is_paused.get();
+            async move { if skips { Ok(()) } else { load.request(Random::new(number)).await } }
         };
         let year = Duration::from_secs(365 * 86_400);
         Schedule::lasting(rate.into(), year).run(IN_FLIGHT_MAX.into(), send).await

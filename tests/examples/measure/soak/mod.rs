@@ -31,6 +31,7 @@ use self::{
 use crate::{
     systems::{self, PAGE, grouped, header},
     testbed::first_key,
+    watch::last_restorable,
 };
 
 /// The length of the soak that the benchmarks show.
@@ -91,6 +92,7 @@ struct Counts {
     kills: usize,
     backups: u64,
     moves: u64,
+    paused_seconds: u64,
 }
 
 pub(crate) async fn measure(options: &Options) -> Result<()> {
@@ -106,8 +108,7 @@ pub(crate) async fn measure(options: &Options) -> Result<()> {
         .await?;
     await_balance(&cluster, options).await?;
     let load = &Rc::new(Load::fill(cluster.client().await?, options.keys).await?);
-    // Journals are trimmed for most of the run.
-    cluster.sheaf(&format!("setting set change_life {}s --yes", (options.minutes * 10).max(120)), 0).await?;
+    cluster.sheaf(&format!("setting set change_life {}s --yes", options.change_life().as_secs()), 0).await?;
     // The first region is due after half of this time.
     cluster.sheaf(&format!("setting set scrub_every {}s --yes", options.minutes * 30), 0).await?;
 
@@ -141,6 +142,11 @@ async fn await_balance(cluster: &Cluster, options: &Options) -> Result<()> {
 }
 
 impl Options {
+    /// Journals are trimmed for most of the run.
+    fn change_life(&self) -> Duration {
+        Duration::from_secs((self.minutes * 10).max(120))
+    }
+
     /// Returns the bytes of the keys and values on each store.
     fn data_bytes(&self) -> f64 {
         (self.keys * PAIR_BYTES * self.stores.min(3) / self.stores) as f64
@@ -165,17 +171,15 @@ impl Soak<'_> {
         let follower = self.command("backup follow vault")?;
         tests::eventually("a restorable time", Duration::from_mins(30), async || {
             tokio::time::sleep(Duration::from_secs(1)).await;
-            ensure!(self.count_restorable_spans().await? > 0, "there is none");
-            Ok(())
+            self.backup_lag().await.map(drop)
         })
         .await?;
         Ok(follower)
     }
 
-    async fn count_restorable_spans(&self) -> Result<usize> {
+    async fn backup_lag(&self) -> Result<Duration> {
         let vault = self.cluster.folder().join("vault").display().to_string();
-        let list = Verb::run(&["backup", "list", &vault, "-o", "json"]).await?.output;
-        Ok(tests::items(&serde_json::from_str::<serde_json::Value>(&list)?["restorable"]).len())
+        Ok(last_restorable(&vault).await?.elapsed().unwrap_or_default())
     }
 
     /// Ends the continuous backup, replaces all keys with those of its last instant, and reads them.
@@ -231,11 +235,17 @@ impl Soak<'_> {
         let (minute, answers) = (self.began.elapsed().as_secs_f64() / 60.0, self.load.done_count.get());
         let seconds = 60.0 * (minute - self.points.last().map_or(0.0, |last| last.minute));
         let new_count = answers - std::mem::replace(&mut self.counts.answers, answers);
+        let (watch_lag, backup_lag) = (self.load.watch_lag(), self.backup_lag().await?);
+        // Consumers do not slow writers. Where the load takes all cores, they would lose their changes to the trimmer.
+        let pauses = is_loaded && watch_lag.max(backup_lag) > self.options.change_life() / 2;
+        self.load.is_paused.set(pauses);
+        self.counts.paused_seconds += u64::from(pauses) * STEP.as_secs();
         let mut point = Point {
             minute,
             per_second: is_loaded.then_some(new_count as f64 / seconds),
             p99_millis: self.load.take_p99().map(|time| 1e3 * time.as_secs_f64()),
-            watch_lag_seconds: self.load.watch_lag().as_secs_f64(),
+            watch_lag_seconds: watch_lag.as_secs_f64(),
+            backup_lag_seconds: backup_lag.as_secs_f64(),
             stores: Vec::new(),
         };
         for at in 0..self.options.stores {
@@ -304,7 +314,8 @@ impl Soak<'_> {
     async fn end_backup(&mut self) -> Result<()> {
         let Some(mut backup) = self.backup.take() else { return Ok(()) };
         ensure!(backup.wait().await?.success(), "a backup has failed");
-        ensure!(self.count_restorable_spans().await? == 1, "the continuous backup has a gap");
+        // A prune would hide a gap ahead of this backup.
+        self.backup_lag().await?;
         self.finish("backup prune vault --keep-last 1 --yes").await?;
         self.counts.backups += 1;
         Ok(())
@@ -326,8 +337,8 @@ impl Soak<'_> {
     fn table(&self, peak: Usage) -> Table {
         let counts = &self.counts;
         let mut table = header(
-            "checked answers | checked changes | failed | kills | moves | backups | most memory, MB | sum of its limits, MB | \
-             most open files | most disk per byte",
+            "checked answers | checked changes | failed | kills | moves | backups | most lag of the watch, s | load paused, s | \
+             most memory, MB | sum of its limits, MB | most open files | most disk per byte",
         );
         let whole = [
             counts.answers as f64,
@@ -336,6 +347,8 @@ impl Soak<'_> {
             counts.kills as f64,
             counts.moves as f64,
             counts.backups as f64,
+            self.points.iter().map(|it| it.watch_lag_seconds).fold(0.0, f64::max),
+            counts.paused_seconds as f64,
             peak.memory_bytes / 1e6,
             f64::from(MEMORY_BYTES_MAX) / 1e6,
             peak.open_files,

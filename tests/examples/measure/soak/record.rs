@@ -22,6 +22,8 @@ pub(super) struct Point {
     pub(super) p99_millis: Option<f64>,
     /// The age of the watch's position.
     pub(super) watch_lag_seconds: f64,
+    /// The age of the last restorable time.
+    pub(super) backup_lag_seconds: f64,
     /// `None`: the store is down.
     pub(super) stores: Vec<Option<Usage>>,
 }
