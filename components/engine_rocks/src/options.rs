@@ -246,23 +246,7 @@ impl Options {
 
 #[cfg(test)]
 mod tests {
-    use rocksdb::{PerfContext, PerfMetric, PerfStatsLevel};
-
     use super::*;
-
-    #[test]
-    fn a_scan_seeks_only_past_a_key_with_very_many_versions() {
-        let folder = tempfile::tempdir().unwrap();
-        let db = rocksdb::DB::open(&Options::default().kv().unwrap(), folder.path()).unwrap();
-        for key in 0..100_u8 {
-            (0..if key == 50 { 500 } else { 40 }).for_each(|_| db.put([key], b"value").unwrap());
-        }
-        rocksdb::perf::set_perf_stats(PerfStatsLevel::EnableCount);
-        let mut counts = PerfContext::default();
-        counts.reset();
-        assert_eq!(db.iterator(rocksdb::IteratorMode::Start).count(), 100);
-        assert_eq!(counts.metric(PerfMetric::SeekOnMemtableCount), 1);
-    }
 
     #[test]
     fn compactions_run_side_by_side_only_where_the_device_has_room_for_them() {

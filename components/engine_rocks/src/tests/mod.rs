@@ -1,4 +1,4 @@
-//! The engines beside failing calls and on full devices.
+//! The engines beside failing calls and on full devices, and the cost of their scans.
 
 #[cfg(target_os = "linux")]
 mod device;
@@ -9,5 +9,6 @@ mod full_disk;
 mod injector;
 #[cfg(target_os = "linux")]
 mod pairs;
+mod scans;
 
 pub(crate) use self::injector::Injector;
