@@ -100,11 +100,7 @@ impl Outage {
         let (mut majorities, mut tick) = (Majorities::default(), 0);
         while !probes.have_ended(scene.world.now(), began + self.length) {
             if tick % LOOK_TICKS == 0 {
-                let mut regions = majorities.look(&scene.world, |region_id| probes.served_at(region_id));
-                // After an election, split or merge, a raw write in a feed needs a timestamp of placement.
-                if scene.feeds.is_some() && regions.iter().all(|it| it.id != types::RegionId::PLACEMENT) {
-                    regions.clear();
-                }
+                let regions = majorities.look(&scene.world, |region_id| probes.served_at(region_id));
                 probes.demand(regions);
             }
             tick += 1;

@@ -1,19 +1,22 @@
 //! The probes that show whether a region serves: a large write, and then a read, at its leader.
 //!
 //! The write is a compare-and-swap that fails, so that it fills logs and links, and leaves the data as it is.
+//!
+//! In a feed, the first raw write after an election, split or merge needs a timestamp of placement. While placement need not
+//! serve, the read alone counts until that write has succeeded.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use placement::AllocateTimestamps;
-use store::RequestContext;
-use types::{Query, Region, RegionId};
+use store::{RegionStatus, RequestContext};
+use types::{Query, Region, RegionId, Term};
 
 use super::Figures;
 use crate::{
     care::damage::failing_swap,
     checks::{self, Violation},
-    world::{AnswerBody, Answered, CallBody, CallId, Moment, World, network::Site},
+    world::{AnswerBody, Answered, CallBody, CallId, HostId, Moment, World, network::Site},
 };
 
 /// The longest downtime of a region with a healthy majority, in election timeouts and beside these: 10 s by default.
@@ -37,8 +40,7 @@ const SMALL_BYTES_MIN: u64 = 256;
 pub(super) struct Probes {
     filling: Bytes,
     regions: BTreeMap<RegionId, Probed>,
-    /// The open calls, each with the beginning of its probe.
-    calls: BTreeMap<CallId, (RegionId, Moment)>,
+    calls: BTreeMap<CallId, Probe>,
     pub(super) figures: Figures,
 }
 
@@ -49,6 +51,24 @@ struct Probed {
     served_at: Option<Moment>,
     /// The first attempt since that success.
     waits_since: Option<Moment>,
+    /// The tenure of the last write that has succeeded.
+    written_in: Option<Tenure>,
+}
+
+#[derive(Clone)]
+struct Probe {
+    region_id: RegionId,
+    began: Moment,
+    tenure: Option<Tenure>,
+}
+
+/// The state of a leader with a journal. While it lasts, the leader needs at most one timestamp for its probes.
+#[derive(Clone, PartialEq, Eq)]
+struct Tenure {
+    term: Term,
+    epoch_version: u64,
+    /// The row with the region's feeds. A new feed may cover the probes' key.
+    journal_state: Bytes,
 }
 
 impl Probes {
@@ -67,9 +87,16 @@ impl Probes {
         let mut earlier = std::mem::take(&mut self.regions);
         let keep = |region: Arc<Region>| match earlier.remove(&region.id) {
             Some(known) => (region.id, Probed { region, ..known }),
-            None => {
-                (region.id, Probed { region, asked_at: Moment::ZERO, served_at: None, waits_since: None })
-            }
+            None => (
+                region.id,
+                Probed {
+                    region,
+                    asked_at: Moment::ZERO,
+                    served_at: None,
+                    waits_since: None,
+                    written_in: None,
+                },
+            ),
         };
         self.regions = regions.into_iter().map(keep).collect();
     }
@@ -99,6 +126,7 @@ impl Probes {
             }
         }
         let has_room = waits().count() < WAITING_MAX;
+        let has_placement = self.regions.contains_key(&RegionId::PLACEMENT);
         let due = self
             .regions
             .values_mut()
@@ -108,27 +136,45 @@ impl Probes {
         };
         (probed.asked_at, probed.waits_since) = (now, probed.waits_since.or(Some(now)));
         let region_id = probed.region.id;
-        if let Some((host, _)) = world.leader_of(region_id) {
-            let body = match region_id == RegionId::PLACEMENT {
-                true => CallBody::Placement(AllocateTimestamps { count: 1 }.into()),
-                false => failing_swap(region_id, key_in(&probed.region), self.filling.clone()),
-            };
-            self.calls.insert(world.call(Site::Probes, host, body), (region_id, now));
+        let Some((host, leader)) = world.leader_of(region_id) else { return Ok(()) };
+        let probe = Probe { region_id, began: now, tenure: Tenure::of(world, host, &leader) };
+        let write = |filling| failing_swap(region_id, key_in(&probed.region), filling);
+        let bodies = if region_id == RegionId::PLACEMENT {
+            vec![CallBody::Placement(AllocateTimestamps { count: 1 }.into())]
+        } else if !has_placement && probe.tenure.is_some() && probe.tenure != probed.written_in {
+            // Large writes would fill the store's memory while they wait for placement.
+            vec![write(self.filling.slice(..1)), read_of(&probed.region)]
+        } else {
+            vec![write(self.filling.clone())]
+        };
+        for body in bodies {
+            self.calls.insert(world.call(Site::Probes, host, body), probe.clone());
         }
         Ok(())
     }
 
     fn on_answer(&mut self, world: &mut World, answered: &Answered) {
-        let Some((region_id, began)) = self.calls.remove(&answered.id) else { return };
-        let Some(probed) = self.regions.get_mut(&region_id) else { return };
+        let Some(probe) = self.calls.remove(&answered.id) else { return };
+        let Some(probed) = self.regions.get_mut(&probe.region_id) else { return };
         if matches!(answered.body, AnswerBody::Written(Ok(_))) {
-            let context = RequestContext { region_id, ..RequestContext::default() };
-            let read = CallBody::Read(context, Query::Get { key: key_in(&probed.region) });
-            self.calls.insert(world.call(Site::Probes, answered.from, read), (region_id, began));
+            probed.written_in.clone_from(&probe.tenure);
+            self.calls.insert(world.call(Site::Probes, answered.from, read_of(&probed.region)), probe);
         } else if matches!(answered.body, AnswerBody::Read(Ok(_)) | AnswerBody::Placement(Ok(_))) {
-            (probed.served_at, probed.waits_since) = (probed.served_at.max(Some(began)), None);
+            (probed.served_at, probed.waits_since) = (probed.served_at.max(Some(probe.began)), None);
             self.figures.probe_count += 1;
         }
+    }
+}
+
+impl Tenure {
+    /// Returns `None` for a region that has never had keys of a feed.
+    fn of(world: &World, host: HostId, leader: &RegionStatus) -> Option<Tenure> {
+        let journal_state = world.engines(host)?.1.get(&kv::keys::journal_state_key(leader.id)).ok()??;
+        Some(Tenure {
+            term: leader.term,
+            epoch_version: leader.region.as_ref()?.epoch.version,
+            journal_state,
+        })
     }
 }
 
@@ -139,6 +185,11 @@ pub(super) fn small_bytes_max(world: &World) -> u64 {
 
 fn large_bytes(world: &World) -> u64 {
     (world.memory_limit_bytes() / WRITES_PER_MEMORY).clamp(SMALL_BYTES_MIN, WRITE_BYTES_MAX)
+}
+
+fn read_of(region: &Region) -> CallBody {
+    let context = RequestContext { region_id: region.id, ..RequestContext::default() };
+    CallBody::Read(context, Query::Get { key: key_in(region) })
 }
 
 /// Returns a key of a region that never has a value.
