@@ -77,7 +77,7 @@ async fn a_region_whose_peers_change_is_not_split() -> Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_split_happens_once_and_at_its_epoch() -> Result<()> {
     let cluster = Cluster::start(Options::default()).await?;
-    cluster.whole(3).await?;
+    cluster.settle(3).await?;
     put_some(&cluster).await?;
     let epoch = cluster.region(REGION).await?.0.epoch.context("an epoch")?;
     let Epoch { conf_version, version } = epoch;
@@ -104,7 +104,8 @@ async fn a_split_happens_once_and_at_its_epoch() -> Result<()> {
     let done = both.0?;
     assert_eq!((done.regions.len(), &both.1?), (4, &done), "two at one time are one");
     assert_eq!(split(&cluster, &named).await?, done, "and so is one that comes later");
-    // The last part has its leader on the same store as the first, and that store knows which region the id belongs to.
+    // Only the store that has led the split knows which region the id belongs to.
+    cluster.transfer_leader(done.regions[3].id, cluster.leader_of(REGION).await?).await?;
     let elsewhere = SplitRegionRequest { region_id: done.regions[3].id, ..named };
     let status = refused(&cluster, &elsewhere).await?;
     assert_eq!(status.code(), Code::InvalidArgument, "{status:?}");
