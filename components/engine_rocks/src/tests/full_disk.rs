@@ -26,6 +26,12 @@ fn filled(len_of: impl Fn(u64) -> Option<usize>) -> Result<(Device, RocksKv)> {
     Ok((device, kv))
 }
 
+/// Takes all space but this much, and lets the KV notice. Until an inspection, RocksDB begins compactions that do not fit.
+fn leave_room(device: &Device, kv: &RocksKv, free_bytes: u64) -> Result<()> {
+    device.leave(free_bytes);
+    kv.inspect().map(drop)
+}
+
 #[test]
 fn a_reclaim_leaves_a_half_empty_device_its_room() -> Result<()> {
     let size_bytes = by_tier(128, 2_000) << 20;
@@ -48,8 +54,7 @@ fn deleted_keys_and_ranges_go_with_room_for_four_tables() -> Result<()> {
         let is_deleted =
             |number: &u64| if is_range { (4_000..9_400).contains(number) } else { number % 3 == 1 };
         let size_bytes = kv.disk_bytes();
-        device.leave(4 * TABLE_BYTES);
-        kv.inspect()?;
+        leave_room(&device, &kv, 4 * TABLE_BYTES)?;
         match is_range {
             true => delete_range(&kv, 4_000, 9_400)?,
             false => write(&kv, (0..COUNT).filter(is_deleted), |_| None)?,
@@ -68,7 +73,7 @@ fn a_table_above_many_others_is_split_before_it_moves_down() -> Result<()> {
     // RocksDB merges eight tables into the base level.
     (0..8).try_for_each(|part| write(&kv, (3 * part..COUNT).step_by(24), |_| Some(0)))?;
     until(&kv, || kv.stats().level0_count == 0)?;
-    device.leave(4 * TABLE_BYTES);
+    leave_room(&device, &kv, 4 * TABLE_BYTES)?;
     // This one keeps the tombstones that the steps write, and none of the replaced values.
     let _later_pin = kv.snapshot();
     drop(pin);
@@ -83,8 +88,7 @@ fn garbage_leaves_blob_files_without_room_for_an_ordinary_compaction() -> Result
     let len_of = |number| Some(if number % 2 == 0 { LARGE } else { SMALL });
     let (device, kv) = filled(len_of)?;
     let size_bytes = kv.disk_bytes();
-    device.leave(6 * TABLE_BYTES);
-    kv.inspect()?;
+    leave_room(&device, &kv, 6 * TABLE_BYTES)?;
     write(&kv, (0..COUNT).step_by(4), |_| None)?;
     shrink_to(&kv, size_bytes / 8 * 7)?;
     assert!(!device.has_overflowed());
@@ -95,7 +99,7 @@ fn garbage_leaves_blob_files_without_room_for_an_ordinary_compaction() -> Result
 fn tombstones_that_free_nothing_do_not_use_the_room_up() -> Result<()> {
     let ((device, kv), mut random) = (filled(|_| Some(SMALL))?, Random::new(1));
     let size_bytes = kv.disk_bytes();
-    device.leave(19 * TABLE_BYTES);
+    leave_room(&device, &kv, 19 * TABLE_BYTES)?;
     // Each round writes about the size of a table.
     for _ in 0..10 {
         let mut batch = KvBatch::new();
@@ -110,9 +114,10 @@ fn tombstones_that_free_nothing_do_not_use_the_room_up() -> Result<()> {
 #[test]
 fn a_reclaim_without_any_room_ends_and_says_so() -> Result<()> {
     let (device, kv) = filled(|_| Some(SMALL))?;
-    device.leave(TABLE_BYTES);
+    leave_room(&device, &kv, TABLE_BYTES)?;
     write(&kv, (0..COUNT).step_by(2), |_| None)?;
-    assert!(reclaim_all(&kv).is_err() && kv.stats().lacked_room && !device.has_overflowed());
+    assert!(reclaim_all(&kv).is_err() && kv.stats().lacked_room);
+    assert!(!device.has_overflowed());
     device.make_room();
     reclaim_all(&kv)
 }
@@ -121,8 +126,7 @@ fn a_reclaim_without_any_room_ends_and_says_so() -> Result<()> {
 fn options_that_change_on_a_completely_full_device_are_set_again() -> Result<()> {
     let device = Device::new(8 << 20);
     let kv = RocksKv::open(&device.path(), &device.options(TABLE_BYTES))?;
-    device.leave(0);
-    kv.inspect()?;
+    leave_room(&device, &kv, 0)?;
     kv.use_version(ClusterVersion::LATEST)?;
     assert!(device.has_overflowed());
     device.make_room();
