@@ -15,7 +15,7 @@ use rocksdb::properties;
 
 use crate::{folder, rocks::Db};
 
-/// An estimate is kept this many times as long as it took, so that thousands of tables cost little.
+/// An estimate is kept up to this many times as long as it took, so that thousands of tables cost little.
 const KEPT_FACTOR: u32 = 50;
 const KEPT_MIN: Duration = Duration::from_millis(10);
 
@@ -26,16 +26,23 @@ pub(crate) struct CompactionRoom {
     count: u64,
     bytes: u64,
     kept_until: Instant,
+    /// The version of the tables and the number of running compactions, for which the estimate holds.
+    basis: [u64; 2],
 }
 
 impl CompactionRoom {
     pub(crate) fn new(compaction_bytes_max: u64, count: u8) -> CompactionRoom {
-        CompactionRoom { compaction_bytes_max, count: count.into(), bytes: 0, kept_until: Instant::now() }
+        let kept_until = Instant::now();
+        CompactionRoom { compaction_bytes_max, count: count.into(), bytes: 0, kept_until, basis: [0; 2] }
     }
 
     pub(crate) fn bytes(&mut self, db: &Db, folder: &Path) -> u64 {
         let began = Instant::now();
-        if began >= self.kept_until {
+        let basis = [properties::CURRENT_SUPER_VERSION_NUMBER, properties::NUM_RUNNING_COMPACTIONS]
+            .map(|it| db.property(it));
+        // Near the end of a compaction the estimate is almost zero, and would let the next one begin without room.
+        if began >= self.kept_until || basis != self.basis {
+            self.basis = basis;
             self.bytes = self.largest_bytes(db).saturating_sub(written_bytes(db, folder));
             self.kept_until = began + (began.elapsed() * KEPT_FACTOR).max(KEPT_MIN);
         }
@@ -72,4 +79,24 @@ fn written_bytes(db: &Db, folder: &Path) -> u64 {
     let tables = folder::numbered_files(folder, ".sst").unwrap_or_default();
     let bytes: u64 = tables.iter().flat_map(fs::metadata).map(|metadata| metadata.len()).sum();
     bytes.saturating_sub(db.property(properties::TOTAL_SST_FILES_SIZE))
+}
+
+#[cfg(test)]
+mod tests {
+    use rocksdb::{WriteBatch, WriteOptions};
+
+    use super::*;
+    use crate::Options;
+
+    #[test]
+    fn an_estimate_is_not_kept_beyond_a_change_of_the_tables() {
+        let folder = tempfile::tempdir().unwrap();
+        let db = Db::open_writable(&Options::default().kv().unwrap(), folder.path()).unwrap();
+        let (mut room, mut rows) = (CompactionRoom::new(1 << 20, 1), WriteBatch::default());
+        assert_eq!(room.bytes(&db, folder.path()), 0);
+        room.kept_until += Duration::from_hours(1);
+        rows.put(b"key", b"value");
+        db.write_rows(rows, &WriteOptions::default()).and_then(|()| db.flush_memtable()).unwrap();
+        assert_eq!(room.bytes(&db, folder.path()), db.live_files()[0].size as u64);
+    }
 }
