@@ -95,7 +95,7 @@ fn is_separator(letter: char) -> bool {
     !letter.is_alphanumeric() && letter != '_'
 }
 
-/// Returns the lines of code in a folder below `src`, without these tests.
+/// Returns the lines of code in a folder below `src`, without tests.
 fn lines_of(folder: &str) -> Vec<(Site, String)> {
     let mut lines = Vec::new();
     for file in
@@ -104,7 +104,8 @@ fn lines_of(folder: &str) -> Vec<(Site, String)> {
         let name = format!("{folder}{}", file.file_name().display());
         if name.ends_with(".rs") {
             let text = fs::read_to_string(file.path()).unwrap();
-            let code = (1..).zip(text.lines().map(str::trim)).filter(|(_, line)| !line.starts_with("//"));
+            let product = text.lines().take_while(|line| *line != "mod tests {").map(str::trim);
+            let code = (1..).zip(product).filter(|(_, line)| !line.starts_with("//"));
             lines.extend(code.map(|(number, line)| ((name.clone(), number), line.to_owned())));
         } else if file.path().is_dir() && name != "tests" {
             lines.extend(lines_of(&format!("{name}/")));
