@@ -1,6 +1,6 @@
 //! The main figures of a measurement, and percentiles of durations.
 
-use std::{fmt, time::Duration};
+use std::{cmp::Ordering, fmt, time::Duration};
 
 use bench::Latencies;
 
@@ -16,13 +16,15 @@ impl Summary {
     }
 
     /// Takes each figure from the run in which its first number is the median, so that its other numbers fit.
+    /// The next numbers break a tie.
     pub(crate) fn median(runs: &[Summary]) -> Summary {
-        let first_number = |(_, value): &(String, String)| {
-            value.replace(',', "").split([' ', '/']).find_map(|word| word.parse().ok()).unwrap_or(f64::NAN)
+        let numbers = |(_, value): &(String, String)| -> Vec<f64> {
+            value.replace(',', "").split([' ', '/']).filter_map(|word| word.parse().ok()).collect()
         };
         let middle = |at: usize| {
             let mut figures = Vec::from_iter(runs.iter().map(|run| run.0[at].clone()));
-            figures.sort_by(|left, right| first_number(left).total_cmp(&first_number(right)));
+            figures
+                .sort_by(|left, right| numbers(left).partial_cmp(&numbers(right)).unwrap_or(Ordering::Equal));
             figures.swap_remove(runs.len() / 2)
         };
         Summary((0..runs[0].0.len()).map(middle).collect())
