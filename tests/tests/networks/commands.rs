@@ -6,6 +6,7 @@ use anyhow::{Result, ensure};
 use client::{Client, Credentials, KeyMode, KeyRange};
 use script::by_tier;
 use tests::{Cluster, Machines, Options, Verb, eventually, items, noise};
+use tokio::time::sleep;
 use types::{memcomparable::encode_key, size::value_bytes_max};
 
 use super::{REFUSED, TIMEOUT};
@@ -117,6 +118,17 @@ fn a_restore_fences_regions_whose_boundaries_fill_the_links() -> Result<()> {
         cluster.client().await?.delete("key").await?;
         cluster.split_at(&Vec::from_iter((0..by_tier(64, 640)).map(|it| format!("{it:~<8000}")))).await?;
         cluster.whole(3).await?;
+        // A slow store may still lack megabytes of the splits and of placement's log. They would fill the narrow links for
+        // minutes, and the restore would rightly refuse to begin.
+        let received = || (0..3).map(|at| Ok(machines.traffic(at)?[0])).sum::<Result<u64>>();
+        eventually("the links to be idle", TIMEOUT, async || {
+            let before = received()?;
+            sleep(Duration::from_secs(3)).await;
+            let bytes = received()? - before;
+            ensure!(bytes < 256 << 10, "they have carried {bytes} bytes");
+            Ok(())
+        })
+        .await?;
         (0..3).try_for_each(|at| machines.narrow(at, 2))?;
         let line = format!("backup restore {repository} --yes --insecure --addr {}", cluster.addresses()[0]);
         let ended = Verb::run_within(by_tier(2, 10) * TIMEOUT, &Vec::from_iter(line.split(' '))).await?;
