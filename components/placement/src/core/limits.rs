@@ -97,6 +97,9 @@ pub const CALL_ASK_NEXT_AFTER: Duration = Duration::from_millis(100);
 /// The agent repeats a request that found no leader after this time: an election takes about as long as a few of these.
 pub const CALL_RETRY_AFTER: Duration = Duration::from_millis(50);
 
+/// The same once placement has refused this store's requests for a whole [`CALL_DEADLINE`].
+pub const CALL_BACKOFF: Duration = Duration::from_millis(300);
+
 /// The placement leader counts as silent when a request has had no answer for this time. The agent then answers from memory
 /// where it can.
 pub const PLACEMENT_LEADER_SILENT_AFTER: Duration = Duration::from_millis(300);

@@ -38,6 +38,7 @@ use self::{
     reports::Reports,
     routes::Routes,
     split_state::Splits,
+    timing::Backoff,
     traffic::Gauge,
 };
 pub(crate) use self::{split_state::SplitKeysAnswer, traffic::Requests};
@@ -143,6 +144,8 @@ pub(crate) struct Agent {
     heard_at: WallTime,
     /// By request id.
     pending_calls: BTreeMap<u64, PendingCall>,
+    /// One for all calls to the placement leader, because a caller that has failed makes a new call at once.
+    call_backoff: Backoff,
     reports: Reports,
     routes: Routes,
     splits: Splits,
@@ -181,6 +184,7 @@ impl Agent {
             book_hash: hash_book(stores.values()),
             stores,
             pending_calls: BTreeMap::new(),
+            call_backoff: Backoff::default(),
             reports: Reports::default(),
             routes: Routes::default(),
             splits: Splits::default(),
@@ -256,6 +260,7 @@ impl Agent {
             }
             Response::Report(mut answer) => {
                 self.heard_at = now.wall;
+                self.call_backoff.on_answer();
                 answer.orders.drain(..).for_each(|order| self.obey(now, order));
                 self.on_report_answer(request_id, *answer);
             }
@@ -263,7 +268,10 @@ impl Agent {
                 self.on_report_refused(request_id, &error);
             }
             Response::Failed(error) => self.on_placement_leader_answer(request_id, Err(error)),
-            Response::Answer(answer) => self.on_placement_leader_answer(request_id, Ok(answer)),
+            Response::Answer(answer) => {
+                self.call_backoff.on_answer();
+                self.on_placement_leader_answer(request_id, Ok(answer));
+            }
         }
         if request_id != 0 {
             self.finder.on_reached();
@@ -347,7 +355,7 @@ impl Agent {
         self.finder.on_not_leader(from, hint);
         let has_other = self.finder.leader() != Some(from);
         if let Some(pending_call) = self.pending_calls.get_mut(&request_id) {
-            pending_call.timing.redirect(self.now, has_other, None);
+            pending_call.timing.redirect(self.now, has_other, self.call_backoff.on_refused(self.now), None);
         }
         self.reports.on_failed(self.now, request_id);
     }

@@ -218,7 +218,7 @@ impl Agent {
         let Some(mut pending_call) = self.pending_calls.remove(&id) else { return };
         let result = match (result, &mut pending_call.job) {
             (Err(error @ (Error::Busy { .. } | Error::Unavailable { .. })), _) => {
-                pending_call.timing.pause(self.now, Some(error));
+                pending_call.timing.pause_for(self.now, self.call_backoff.on_refused(self.now), Some(error));
                 self.pending_calls.insert(id, pending_call);
                 return;
             }

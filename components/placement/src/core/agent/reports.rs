@@ -15,13 +15,12 @@ use types::{Digest, Instant, KeyRange, LeaderReport, PeerId, Region, RegionId, T
 
 use super::{
     Locals,
-    timing::{Timing, transfer_time},
+    timing::{Backoff, Timing, transfer_time},
 };
 use crate::core::{
     api::protocol::{ReportAnswer, StoreReport},
     limits::{
-        CALL_DEADLINE, CALL_RETRY_AFTER, HEARTBEAT_INTERVAL, REPORT_KEY_BYTES_MAX, REPORT_REGIONS_MAX,
-        REPORT_RESEND_AFTER,
+        CALL_DEADLINE, HEARTBEAT_INTERVAL, REPORT_KEY_BYTES_MAX, REPORT_REGIONS_MAX, REPORT_RESEND_AFTER,
     },
     state::directory::{first_page, key_bytes, take_bytes},
 };
@@ -51,8 +50,7 @@ pub(super) struct Reports {
     sent_at: BTreeMap<u64, Instant>,
     /// The time that the last answer took, also if it came too late.
     round_trip: Duration,
-    /// The time of the first refusal since the last acknowledgement, or since a placement leader was elected.
-    refused_since: Option<Instant>,
+    backoff: Backoff,
     heartbeat_at: Instant,
 }
 
@@ -183,7 +181,7 @@ impl Reports {
     pub(super) fn on_acknowledged(&mut self, now: Instant, answer: &ReportAnswer) {
         let Some((_, report)) = self.outstanding.take() else { return };
         self.acknowledged = answer.number;
-        self.refused_since = None;
+        self.backoff.on_answer();
         self.timing.retry(now);
         let is_new_placement_leader = answer.placement_term != self.placement_term && !report.is_full;
         self.placement_term = answer.placement_term;
@@ -196,20 +194,18 @@ impl Reports {
         self.retry(now);
     }
 
-    /// Notes that the placement leader has not taken this report. Refusals that outlast an election may go on for hours, so
-    /// the retries slow down. A new placement leader announces itself, and does not wait for one.
+    /// Notes that the placement leader has not taken this report. A new placement leader announces itself, and does not
+    /// wait for the retry.
     pub(super) fn on_failed(&mut self, now: Instant, request_id: u64) {
         if self.is_awaiting(request_id) {
             self.take_back();
-            let is_lasting = now.since(*self.refused_since.get_or_insert(now)) >= CALL_DEADLINE;
-            self.timing.retry(now + if is_lasting { REPORT_RESEND_AFTER } else { CALL_RETRY_AFTER });
+            self.timing.retry(now + self.backoff.on_refused(now));
         }
     }
 
     /// Makes a report due at once, because the placement leader may be another one.
     pub(super) fn retry(&mut self, now: Instant) {
         self.take_back();
-        self.refused_since = None;
         self.timing.retry(now);
         self.heartbeat_at = now;
     }

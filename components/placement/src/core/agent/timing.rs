@@ -6,7 +6,7 @@ use types::Instant;
 
 use crate::core::{
     api::Error,
-    limits::{CALL_DEADLINE, CALL_RETRY_AFTER, COPY_BYTES_PER_SECOND_MIN, REGION_ROW_BYTES},
+    limits::{CALL_BACKOFF, CALL_DEADLINE, CALL_RETRY_AFTER, COPY_BYTES_PER_SECOND_MIN, REGION_ROW_BYTES},
 };
 
 /// The hints that the agent follows one after the other. Then it pauses, because the stores do not agree yet.
@@ -68,7 +68,12 @@ impl Timing {
 
     /// Makes the next attempt due after a pause. `failure` becomes the result if the deadline passes first.
     pub(super) fn pause(&mut self, now: Instant, failure: Option<Error>) {
-        self.retry(now + CALL_RETRY_AFTER);
+        self.pause_for(now, CALL_RETRY_AFTER, failure);
+    }
+
+    /// As [`Timing::pause`], with the pause that a [`Backoff`] has chosen.
+    pub(super) fn pause_for(&mut self, now: Instant, pause: Duration, failure: Option<Error>) {
+        self.retry(now + pause);
         self.failure = failure.or_else(|| self.failure.take());
     }
 
@@ -78,18 +83,37 @@ impl Timing {
     }
 
     /// Follows a hint to another store at once, or pauses if there is none or there were too many.
-    pub(super) fn redirect(&mut self, now: Instant, has_hint: bool, failure: Option<Error>) {
+    pub(super) fn redirect(&mut self, now: Instant, has_hint: bool, pause: Duration, failure: Option<Error>) {
         if has_hint && self.hops < HOPS_MAX {
             self.hops += 1;
             self.retry(now);
         } else {
             self.hops = 0;
-            self.pause(now, failure);
+            self.pause_for(now, pause, failure);
         }
     }
 
     pub(super) fn into_failure(self) -> Option<Error> {
         self.failure
+    }
+}
+
+/// Chooses the pause after a refusal by placement. Refusals that outlast an election may go on for hours, so the retries slow down.
+/// Only an answer ends that: behind broken links, one leader after the other is elected and never serves.
+#[derive(Debug, Default)]
+pub(super) struct Backoff {
+    refused_since: Option<Instant>,
+}
+
+impl Backoff {
+    /// Notes a refusal, and returns the pause before the next attempt.
+    pub(super) fn on_refused(&mut self, now: Instant) -> Duration {
+        let is_lasting = now.since(*self.refused_since.get_or_insert(now)) >= CALL_DEADLINE;
+        if is_lasting { CALL_BACKOFF } else { CALL_RETRY_AFTER }
+    }
+
+    pub(super) fn on_answer(&mut self) {
+        self.refused_since = None;
     }
 }
 

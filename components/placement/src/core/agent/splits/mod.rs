@@ -26,7 +26,7 @@ use crate::core::{
         protocol::Message,
         request::{FindRegion, PlacementRequest, SplitRegions},
     },
-    limits::CALL_RESEND_AFTER,
+    limits::{CALL_RESEND_AFTER, CALL_RETRY_AFTER},
 };
 
 impl Agent {
@@ -127,7 +127,7 @@ impl Agent {
         match error {
             Error::NotLeader { hint: other } => {
                 *hint = other.filter(|other| *other != from);
-                timing.redirect(now, hint.is_some(), Some(no_leader(request.region_id)));
+                timing.redirect(now, hint.is_some(), CALL_RETRY_AFTER, Some(no_leader(request.region_id)));
             }
             Error::Unavailable { .. } => {
                 (*hint, *is_uncertain) = (None, true);

@@ -72,6 +72,49 @@ fn a_busy_placement_leader_is_asked_again() {
     assert!(matches!(bench.answer_of(&number), Some(Err(Error::Invalid(_)))));
 }
 
+/// Keeps one call pending for three seconds, as a store that needs timestamps does, and refuses every request. Returns the number of
+/// attempts at calls and at reports.
+fn refuse_for_three_seconds(bench: &mut Bench, refusal: &Response) -> (usize, usize) {
+    let (mut call_count, mut report_count) = (0, 0);
+    bench.request(TSO);
+    let mut sent = bench.round();
+    for _ in 0..300 {
+        while let Some((to, id, message)) = sent.pop() {
+            match message {
+                Message::ToLeader(Request::Call(_)) => call_count += 1,
+                Message::ToLeader(Request::Report(_)) => report_count += 1,
+                Message::Split(_) => panic!("nothing splits"),
+            }
+            sent.extend(bench.respond(to.0, id, refusal.clone()));
+        }
+        sent = bench.pass(Duration::from_millis(10));
+    }
+    for (to, id, _) in sent {
+        bench.respond(to.0, id, refusal.clone());
+    }
+    (call_count, report_count)
+}
+
+#[test]
+fn refused_requests_back_off_until_a_placement_leader_serves_again() {
+    let unavailable = Response::Failed(Error::Unavailable { reason: "no quorum".to_owned() });
+    // A store that does not lead makes the agent ask three more at once.
+    for (refusal, asked_count) in [(not_leader(None), 4), (unavailable, 1)] {
+        let mut bench = Bench::new();
+        bench.report(&[region(2, "", "", 1)]);
+        let refuse = |bench: &mut Bench| refuse_for_three_seconds(bench, &refusal);
+        assert_eq!(refuse(&mut bench).0, 60 * asked_count, "an election must not delay a call");
+        assert_eq!(refuse(&mut bench).0, 10 * asked_count, "the next call backs off");
+
+        bench.agent.on_leader(bench.now, Some(StoreId(3)), None);
+        assert_eq!(refuse(&mut bench), (10 * asked_count, 10), "a leader that cannot serve changes nothing");
+
+        let (to, id, _) = bench.call(TSO).1.unwrap();
+        bench.respond(to.0, id, given(7));
+        assert_eq!(refuse(&mut bench).0, 60 * asked_count);
+    }
+}
+
 #[test]
 fn a_new_leader_is_asked_at_once() {
     let mut bench = Bench::new();
