@@ -17,7 +17,9 @@ pub(super) const SECOND: Duration = Duration::from_secs(1);
 
 /// Makes a plan for the stores that are gone, and carries it out. Returns `None` if every region has a majority left.
 pub(super) fn recover_from_loss(world: &mut World, asked: HostId, seed: u64) -> Option<RecoveryPlan> {
-    wait(world, 12 * SECOND);
+    // A survivor that restarts without its witnesses does not vote for ten seconds. The elections that follow can apply a
+    // split, and so outdate a plan.
+    wait(world, 20 * SECOND);
     let surveys = world.surveys();
     let plan = match recovery::plan(surveys[0].cluster_id, &surveys, &[]) {
         Err(Refusal::MajorityLeft) => return None,
