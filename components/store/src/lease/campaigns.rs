@@ -40,8 +40,11 @@ impl Campaigns {
         }
     }
 
+    /// Returns whether a client waits for a region. All clients need placement, even while its peer holds no request.
     pub(super) fn has_waiting_client(&self, now: Instant, peer: &impl LeasePeer) -> bool {
-        peer.has_requests() || self.awaited.get(&peer.region_id()).is_some_and(|until| now < *until)
+        peer.region_id() == RegionId::PLACEMENT
+            || peer.has_requests()
+            || self.awaited.get(&peer.region_id()).is_some_and(|until| now < *until)
     }
 
     /// Forgets the clients that no longer count as waiting.

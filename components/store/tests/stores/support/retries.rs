@@ -6,7 +6,7 @@ use script::by_tier;
 use store::SnapshotMessage;
 
 use super::*;
-use crate::get;
+use crate::{cluster::led_on, get};
 
 /// Returns three stores with many sleeping regions, which the first one leads.
 fn with_regions() -> (Cluster, Vec<RegionId>) {
@@ -169,8 +169,7 @@ fn a_follower_whose_acknowledgements_are_lost_seldom_asks_for_the_commit_index()
 }
 
 /// Returns stores of which the third needs a snapshot of each region, and has no capacity for any.
-fn with_missed_splits() -> (Cluster, Vec<RegionId>) {
-    let mut cluster = fortified();
+fn with_missed_splits(mut cluster: Cluster) -> (Cluster, Vec<RegionId>) {
     cluster.is_forgetful = true;
     let disk = cluster.kill(THIRD);
     cluster.pass(millis(1_000));
@@ -193,7 +192,7 @@ fn with_missed_splits() -> (Cluster, Vec<RegionId>) {
 
 #[test]
 fn regions_that_wait_for_their_snapshots_send_nothing_and_are_not_reported_as_down() {
-    let (mut cluster, regions) = with_missed_splits();
+    let (mut cluster, regions) = with_missed_splits(fortified());
     let cost = idle_cost(&mut cluster);
     assert!(cost < 200, "{cost}");
     let changes = std::mem::take(&mut *cluster.placement.changes.lock().expect("no test panics here"));
@@ -208,7 +207,7 @@ fn regions_that_wait_for_their_snapshots_send_nothing_and_are_not_reported_as_do
 
 #[test]
 fn the_snapshot_for_which_a_client_waits_goes_first() {
-    let (mut cluster, regions) = with_missed_splits();
+    let (mut cluster, regions) = with_missed_splits(fortified());
     let awaited = regions[regions.len() / 2];
     cluster.kill(SECOND);
     cluster.pass(millis(1_000));
@@ -216,6 +215,31 @@ fn the_snapshot_for_which_a_client_waits_goes_first() {
     cluster.start_submit_to(awaited, &format!("k{:06}", awaited.0), "1");
     cluster.pass(millis(3_500));
     let is_offer = |it: &StoreMessage| matches!(it, StoreMessage::Snapshot(SnapshotMessage::Header(it)) if it.region.id == awaited);
+    assert!(sent_count(&cluster, is_offer) > 0);
+}
+
+/// A new leader of placement proposes nothing until it has committed in its term, so its peer holds no request.
+#[test]
+fn the_snapshot_that_placement_needs_for_its_quorum_goes_first() {
+    let mut cluster = fortified();
+    let first = cluster.status(FIRST, RegionId::PLACEMENT).unwrap().peer.id.0;
+    cluster.move_region(RegionId::PLACEMENT, 1, &[(first, FIRST), (3_001, SECOND), (3_002, THIRD)]);
+    cluster.cut(THIRD);
+    assert_eq!(cluster.admin_of(FIRST, RegionId::PLACEMENT, led_on(SECOND)), Ok(()));
+    cluster.pass(millis(1_000));
+    for store in [FIRST, SECOND] {
+        cluster.store(store).compact(RegionId::PLACEMENT, store::Responder::new(drop));
+    }
+    cluster.pass(millis(1_000));
+    cluster.hang(SECOND, "snapshot");
+    cluster.heal(THIRD);
+    let (mut cluster, _) = with_missed_splits(cluster);
+    cluster.kill(SECOND);
+    cluster.sent.clear();
+    cluster.is_forgetful = false;
+    cluster.pass(millis(6_000));
+    assert_eq!(cluster.leader(RegionId::PLACEMENT), Some(FIRST));
+    let is_offer = |it: &StoreMessage| matches!(it, StoreMessage::Snapshot(SnapshotMessage::Header(it)) if it.region.id == RegionId::PLACEMENT);
     assert!(sent_count(&cluster, is_offer) > 0);
 }
 
