@@ -141,6 +141,9 @@ pub(crate) const SNAPSHOT_BYTES_PER_SECOND: u64 = 256 << 20;
 /// The largest burst of snapshots after a pause, in time at that rate.
 pub(crate) const SNAPSHOT_BURST: Duration = Duration::from_millis(50);
 
+/// A transfer without progress for this long is stalled: a repeated chunk has had no answer either.
+pub(crate) const SNAPSHOT_STALLED_AFTER: Duration = Duration::from_secs(2);
+
 /// A transfer without progress for this long is cancelled.
 pub(crate) const SNAPSHOT_STALL_MAX: Duration = Duration::from_secs(10);
 
@@ -152,6 +155,9 @@ pub(crate) const SNAPSHOT_PAUSE_MAX: Duration = Duration::from_secs(1);
 
 /// Snapshots sent, and snapshots received, at one time.
 pub(crate) const SNAPSHOTS_MAX: usize = 2;
+
+/// Stalled transfers that do not count towards that. Each keeps its engine snapshot or its files, and may go on.
+pub(crate) const SNAPSHOTS_STALLED_MAX: usize = 2;
 
 /// Received snapshots that may wait for apply. Nothing holds them back later, and each adds some files to level 0.
 pub(crate) const SNAPSHOTS_WAITING_MAX: usize = 12;

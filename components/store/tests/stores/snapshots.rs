@@ -355,6 +355,23 @@ fn a_stalled_transfer_of_large_values_leaves_memory_for_writes() {
     assert_eq!(cluster.stored(THIRD, "big-9").as_deref(), Some(value.as_bytes()));
 }
 
+#[test]
+fn a_stalled_transfer_keeps_the_memory_of_one_chunk() {
+    let value = "v".repeat(2_048);
+    let mut cluster = without_the_third_for_long(&value);
+    cluster.lose(|_, _, message| matches!(message, StoreMessage::Snapshot(SnapshotMessage::Chunk(_))));
+    cluster.heal(THIRD);
+    let [moving_bytes, stalled_bytes] = [900, 4_000].map(|millis| {
+        cluster.advance(Duration::from_millis(millis));
+        cluster.ledger(FIRST).account_bytes(Account::SnapshotsSent)
+    });
+    assert!((1..moving_bytes / 4).contains(&stalled_bytes), "{stalled_bytes} of {moving_bytes}");
+    cluster.lose_nothing();
+    cluster.advance(Duration::from_secs(3));
+    assert_eq!(cluster.stored(THIRD, "key-299").as_deref(), Some(value.as_bytes()));
+    assert_eq!(header_count(&cluster), 1, "it is one transfer");
+}
+
 /// Raft may have to read the log back before it can accept or refuse a snapshot, and there may be no memory for that.
 /// It must not accept the snapshot later, after its data is gone.
 #[test]
@@ -524,9 +541,9 @@ fn listen(
 }
 
 /// A store that already receives the maximum number of snapshots refuses another one at its header. The leader then
-/// reads and sends no chunk.
+/// reads and sends no chunk. Transfers that stall do not keep it out until they time out, and can still go on.
 #[test]
-fn a_receiver_without_a_place_refuses_before_anything_is_read() {
+fn a_receiver_without_a_place_refuses_before_anything_is_read_until_its_transfers_stall() {
     let mut cluster = Cluster::with_stores(3);
     cluster.grow_to_three_voters();
     let children = cluster.split_in_turns(FIRST, 2, vec![FIRST, SECOND]);
@@ -549,7 +566,7 @@ fn a_receiver_without_a_place_refuses_before_anything_is_read() {
     cluster.advance(Duration::from_millis(500));
     assert_eq!(offers.borrow().header_count.get(&FIRST), Some(&2));
     cluster.resume(SECOND, "snapshot");
-    cluster.advance(Duration::from_secs(2));
+    cluster.advance(Duration::from_secs(1));
     {
         let offers = offers.borrow();
         assert!(offers.header_count.get(&SECOND).is_some_and(|count| *count > 0), "it has asked");
@@ -558,11 +575,45 @@ fn a_receiver_without_a_place_refuses_before_anything_is_read() {
         assert!(refusals.iter().all(|reason| reason == "too many snapshots are being received"));
         assert_eq!(offers.chunk_count.get(&SECOND), None, "nothing was read for nothing");
     }
+    cluster.advance(Duration::from_secs(3));
+    let has_arrived = |cluster: &Cluster| {
+        ["a", "k000100", "k000101"].map(|key| cluster.stored(THIRD, key).is_some_and(|it| it == b"later"))
+    };
+    assert_eq!(has_arrived(&cluster), [false, false, true]);
+    cluster.sent.clear();
     cluster.lose_nothing();
     cluster.advance(Duration::from_secs(5));
-    for key in ["a", "k000100", "k000101"] {
-        assert_eq!(cluster.stored(THIRD, key).as_deref(), Some(b"later".as_slice()), "{key}");
-    }
+    assert_eq!((has_arrived(&cluster), header_count(&cluster)), ([true; 3], 0));
+}
+
+#[test]
+fn transfers_to_a_dead_store_do_not_hold_up_the_snapshot_that_a_quorum_needs() {
+    let mut cluster = Cluster::with_stores(3);
+    cluster.grow_to_three_voters();
+    let regions = cluster.split_into(FIRST, 7);
+    let (needed, others) = regions.split_first().unwrap();
+    let key = |id: &RegionId| format!("k{:06}", id.0);
+    let fall_behind = |cluster: &mut Cluster, store: StoreId, regions: &[RegionId]| {
+        cluster.cut(store);
+        for id in regions {
+            (0..100).for_each(|_| assert_eq!(cluster.put_to(*id, &key(id), "later"), Ok(Outcome::Done)));
+        }
+        cluster.advance(Duration::from_secs(1));
+    };
+    let offers = listen(
+        &mut cluster,
+        |_, message| matches!(message, SnapshotMessage::Header(header) if header.to.store_id == SECOND),
+    );
+    fall_behind(&mut cluster, SECOND, others);
+    cluster.heal(SECOND);
+    cluster.advance(Duration::from_millis(500));
+    assert_eq!(offers.borrow().header_count[&FIRST], 2);
+    fall_behind(&mut cluster, THIRD, &[*needed]);
+    cluster.kill(SECOND);
+    cluster.heal(THIRD);
+    cluster.advance(Duration::from_secs(4));
+    assert_eq!(cluster.stored(THIRD, &key(needed)).as_deref(), Some(b"later".as_slice()));
+    assert_eq!(cluster.disk(FIRST).0.snapshot_count(), 2, "the dead store gets no further transfers");
 }
 
 /// A store with a full disk refuses snapshots, because it needs its last space for the data that it already has.

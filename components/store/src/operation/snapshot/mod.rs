@@ -17,6 +17,7 @@
 
 mod accept;
 mod install;
+mod places;
 mod queue;
 mod receive;
 mod send;

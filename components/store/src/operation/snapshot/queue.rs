@@ -51,12 +51,12 @@ impl Queue {
     /// delays the others as little as possible. Repairs pass moves.
     pub(super) fn take_fairest(
         &mut self,
-        needs_repair: bool,
+        has_place: impl Fn(&Wanted) -> bool,
         sending_count: impl Fn(StoreId) -> usize,
     ) -> Option<Wanted> {
         let (at, _) = self
             .unpaused()
-            .filter(|(_, it)| it.is_repair || !needs_repair)
+            .filter(|(_, it)| has_place(it))
             .min_by_key(|(at, it)| (sending_count(it.to.store_id), !it.is_repair, *at))?;
         self.wanted.remove(at)
     }

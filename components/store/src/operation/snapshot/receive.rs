@@ -6,7 +6,12 @@ use engine::KvEngine;
 use kv::rows::RegionRows;
 use types::{Instant, RegionId, RegionSize, StoreId};
 
-use super::{SnapshotWorker, install::WITH_PAIRS, queue};
+use super::{
+    SnapshotWorker,
+    install::WITH_PAIRS,
+    places::{Transfer, taken_count},
+    queue,
+};
 use crate::{
     limits::{
         SNAPSHOT_CHUNK_BYTES, SNAPSHOT_FILE_CHUNKS, SNAPSHOT_STALL_MAX, SNAPSHOTS_MAX,
@@ -105,7 +110,7 @@ impl SnapshotWorker {
         if self.begun.contains(&(from, id)) {
             return;
         }
-        if let Err(reason) = self.admit(&header) {
+        if let Err(reason) = self.admit(now, from, &header) {
             return self.ack(from, id, SnapshotStatus::Refused(reason));
         }
         let file = format!("snapshot-{}-{from}-{id}{WITH_PAIRS}", header.region.id);
@@ -134,7 +139,7 @@ impl SnapshotWorker {
 
     /// Checks before any data is sent that the engine has room, that few transfers are under way, and that no other
     /// region has these keys.
-    fn admit(&mut self, header: &SnapshotHeader) -> Result<(), String> {
+    fn admit(&mut self, now: Instant, from: StoreId, header: &SnapshotHeader) -> Result<(), String> {
         if header.to.store_id != self.store_id {
             return Err(format!("this is store {}", self.store_id));
         }
@@ -174,7 +179,12 @@ impl SnapshotWorker {
         let older: Vec<_> =
             self.receiving.iter().filter(|(_, other)| same(other)).map(|(key, _)| *key).collect();
         older.into_iter().for_each(|key| self.cancel(key));
-        if self.receiving.len() >= SNAPSHOTS_MAX {
+        self.note_queued_chunks();
+        let transfers = self
+            .receiving
+            .iter()
+            .map(|(&(other_store, _), it)| Transfer { other_store, moved_at: it.moved_at });
+        if taken_count(now, transfers, Some(from)) >= SNAPSHOTS_MAX {
             return Err(queue::TOO_MANY.to_owned());
         }
         Ok(())
@@ -257,12 +267,16 @@ impl SnapshotWorker {
         }
     }
 
-    pub(super) fn expire_receiving(&mut self, now: Instant) {
-        for ((from, _), receiving) in self.receiving.iter_mut().filter(|(_, it)| it.deadline() <= now) {
-            // The next chunk may wait behind those of other transfers.
+    /// Counts it as progress that the next chunk waits behind those of other transfers.
+    fn note_queued_chunks(&mut self) {
+        for ((from, _), receiving) in &mut self.receiving {
             receiving.moved_at =
                 receiving.moved_at.max(self.parts.health.snapshot_lanes(*from).queued_there_at);
         }
+    }
+
+    pub(super) fn expire_receiving(&mut self, now: Instant) {
+        self.note_queued_chunks();
         let late: Vec<_> = self
             .receiving
             .iter()

@@ -10,6 +10,7 @@ use types::{ConfigurationChange, Index, Instant, PeerIdentity, Reason, RegionId,
 
 use super::{
     SnapshotWorker,
+    places::{Transfer, taken_count},
     source::{Source, SourceError},
 };
 use crate::{
@@ -67,10 +68,14 @@ impl Sending {
     }
 
     pub(super) fn deadline(&self) -> Instant {
-        self.stalls_at().min(self.resend_at).min(self.spools_at.unwrap_or(Instant::MAX))
+        self.times_out_at().min(self.resend_at).min(self.spools_at.unwrap_or(Instant::MAX))
     }
 
-    fn stalls_at(&self) -> Instant {
+    fn transfer(&self) -> Transfer {
+        Transfer { other_store: self.to_store(), moved_at: self.moved_at }
+    }
+
+    fn times_out_at(&self) -> Instant {
         self.moved_at + SNAPSHOT_STALL_MAX
     }
 
@@ -106,14 +111,25 @@ impl SnapshotWorker {
             let unfit_stores = &self.parts.health.condition.lock().unfit_stores;
             unfit_stores.iter().any(|(id, unfitness)| *id == store && unfitness.has(Reason::DiskFull))
         });
-        // A repair gets a further place, for the moves of large regions may take minutes.
-        while self.sending.len() < SNAPSHOTS_MAX + usize::from(self.sending.values().all(|it| !it.is_repair))
-        {
-            let needs_repair = self.sending.len() >= SNAPSHOTS_MAX;
-            let sending_count = |to| self.sending.values().filter(|sending| sending.to_store() == to).count();
-            let Some(wanted) = self.queue.take_fairest(needs_repair, sending_count) else { break };
+        while let Some(wanted) = self.take_next(now) {
             self.start(now, &wanted);
         }
+    }
+
+    fn take_next(&mut self, now: Instant) -> Option<Wanted> {
+        let has_place = |to, is_repair: bool| {
+            // A repair gets a further place, for the moves of large regions may take minutes.
+            let holds_repair_place = |it: &Sending| it.is_repair && it.transfer().holds_place(now, to);
+            let gets_further = is_repair && !self.sending.values().any(holds_repair_place);
+            taken_count(now, self.sending.values().map(Sending::transfer), to)
+                < SNAPSHOTS_MAX + usize::from(gets_further)
+        };
+        // The queue may hold every region of the store.
+        if !has_place(None, true) {
+            return None;
+        }
+        let sending_count = |to| self.sending.values().filter(|sending| sending.to_store() == to).count();
+        self.queue.take_fairest(|it| has_place(Some(it.to.store_id), it.is_repair), sending_count)
     }
 
     fn start(&mut self, now: Instant, wanted: &Wanted) {
@@ -229,7 +245,7 @@ impl SnapshotWorker {
                     self.resumes_at = Some(ready_at);
                     return false;
                 }
-                let Some(chunk) = self.next_chunk(*id) else { return false };
+                let Some(chunk) = self.next_chunk(now, *id) else { return false };
                 self.next_slice =
                     self.parts.background.charge(Job::Snapshots, Priority::urgent_if(is_urgent), began);
                 let Some(sending) = self.sending.get_mut(id) else { return false };
@@ -271,16 +287,17 @@ impl SnapshotWorker {
         self.parts.ledger.slice_bytes(SNAPSHOT_CHUNK_BYTES)
     }
 
-    fn next_chunk(&mut self, id: u64) -> Option<SnapshotChunk> {
+    fn next_chunk(&mut self, now: Instant, id: u64) -> Option<SnapshotChunk> {
         let chunk_bytes = self.chunk_bytes();
         let sending = self.sending.get_mut(&id)?;
+        // A stalled transfer leaves its memory to the one that takes its place.
+        let window_chunks = if sending.transfer().is_stalled(now) { 1 } else { SNAPSHOT_WINDOW_CHUNKS };
         let SendStage::Streaming { next_chunk, unacked } = &mut sending.stage else {
             return None;
         };
         // A large value enlarges its chunk. If the window counted chunks, a stalled transfer could take the writes' memory.
         let reserved_bytes = sending.reservation.bytes();
-        if reserved_bytes >= (SNAPSHOT_WINDOW_CHUNKS * chunk_bytes) as u64 || !sending.source.has(*next_chunk)
-        {
+        if reserved_bytes >= (window_chunks * chunk_bytes) as u64 || !sending.source.has(*next_chunk) {
             return None;
         }
         // Without memory for a chunk, the transfer goes on after the next acknowledgement, or after a while.
@@ -340,7 +357,7 @@ impl SnapshotWorker {
             }) {
                 return Some("its replica was removed");
             }
-            (sending.stalls_at() <= now).then_some("no answer in time")
+            (sending.times_out_at() <= now).then_some("no answer in time")
         };
         let ended =
             Vec::from_iter(self.sending.iter().filter_map(|(id, it)| Some((*id, reason_to_end(it)?))));
