@@ -153,7 +153,7 @@ pub(crate) const SNAPSHOT_PAUSE_MIN: Duration = Duration::from_millis(10);
 /// … up to this, which is little beside the transfers that keep a store busy for so long.
 pub(crate) const SNAPSHOT_PAUSE_MAX: Duration = Duration::from_secs(1);
 
-/// Snapshots sent, and snapshots received, at one time.
+/// Snapshots sent, and snapshots received, at one time. A repair may be one more.
 pub(crate) const SNAPSHOTS_MAX: usize = 2;
 
 /// Stalled transfers that do not count towards that. Each keeps its engine snapshot or its files, and may go on.

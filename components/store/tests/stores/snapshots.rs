@@ -616,6 +616,63 @@ fn transfers_to_a_dead_store_do_not_hold_up_the_snapshot_that_a_quorum_needs() {
     assert_eq!(cluster.disk(FIRST).0.snapshot_count(), 2, "the dead store gets no further transfers");
 }
 
+/// Changes the peers of a region that the first store leads.
+fn change_peers(
+    cluster: &mut Cluster,
+    id: RegionId,
+    change_id: u64,
+    change: impl Fn(&mut Vec<PeerIdentity>),
+) {
+    let region = cluster.status(FIRST, id).and_then(|status| status.region);
+    let mut peers = region.expect("it has data").peers.clone();
+    change(&mut peers);
+    assert_eq!(cluster.admin_of(FIRST, id, to_peers(peers, change_id)), Ok(()));
+    cluster.advance(Duration::from_millis(200));
+}
+
+fn add_learner(peers: &mut Vec<PeerIdentity>) {
+    peers.push(PeerIdentity { id: PeerId(peers[0].id.0 + 7), store_id: THIRD, role: PeerRole::Learner });
+}
+
+#[test]
+fn transfers_that_their_sender_has_ended_do_not_keep_out_its_next_ones() {
+    let mut cluster = Cluster::with_stores(3);
+    let regions = cluster.split_into(FIRST, 3);
+    cluster.lose(|_, _, message| matches!(message, StoreMessage::Snapshot(SnapshotMessage::Chunk(_))));
+    for id in &regions[..2] {
+        change_peers(&mut cluster, *id, 1, add_learner);
+        change_peers(&mut cluster, *id, 2, |peers| peers.truncate(1));
+    }
+    cluster.advance(Duration::from_secs(1));
+    cluster.lose_nothing();
+    assert_eq!(cluster.staged_files(THIRD).len(), 2, "nobody has told the receiver");
+    change_peers(&mut cluster, regions[2], 1, add_learner);
+    cluster.advance(Duration::from_secs(2));
+    assert_eq!(Vec::from_iter(cluster.ranges(THIRD).iter().map(|(id, _)| *id)), regions[2..]);
+}
+
+#[test]
+fn the_snapshot_for_a_voter_passes_two_moves_at_its_receiver() {
+    let mut cluster = Cluster::with_stores(3);
+    let regions = cluster.split_into(FIRST, 2);
+    cluster.grow_to_three_voters();
+    assert_eq!(cluster.admin(FIRST, led_on(SECOND)), Ok(()));
+    cluster.advance(Duration::from_millis(500));
+    cluster.cut(THIRD);
+    put_many(&mut cluster, SECOND);
+    cluster.hang(SECOND, "snapshot");
+    let offers =
+        listen(&mut cluster, |from, message| from == FIRST && matches!(message, SnapshotMessage::Chunk(_)));
+    cluster.heal(THIRD);
+    cluster.advance(Duration::from_secs(1));
+    regions.iter().for_each(|id| change_peers(&mut cluster, *id, 1, add_learner));
+    assert_eq!(cluster.staged_files(THIRD).len(), 2);
+    cluster.resume(SECOND, "snapshot");
+    cluster.advance(Duration::from_millis(500));
+    assert_eq!(offers.borrow().refusals.get(&SECOND), None);
+    assert_eq!(cluster.stored(THIRD, "c").as_deref(), Some(b"later".as_slice()));
+}
+
 /// A store with a full disk refuses snapshots, because it needs its last space for the data that it already has.
 #[test]
 fn a_receiver_without_space_refuses_before_anything_is_read() {

@@ -1,40 +1,29 @@
-//! The transfers that count towards [`SNAPSHOTS_MAX`](crate::limits::SNAPSHOTS_MAX), at the sender and at the receiver.
+//! The number of transfers at one time, at the sender and at the receiver.
 //!
 //! A transfer with a store that has died or is cut off lasts until it times out. The regions that have lost a replica with that store may
-//! need a snapshot for their quorum at just this time. So a stalled transfer leaves its place to those with other stores. It is
+//! need a snapshot for their quorum at just this time. So a stalled transfer leaves its place to others. It is
 //! not cancelled, because it may have taken minutes, and its link may return.
 
-use types::{Instant, StoreId};
+use types::Instant;
 
-use crate::limits::{SNAPSHOT_STALLED_AFTER, SNAPSHOTS_STALLED_MAX};
+use crate::limits::{SNAPSHOT_STALLED_AFTER, SNAPSHOTS_MAX, SNAPSHOTS_STALLED_MAX};
 
-/// The part of a transfer that decides about its place.
-#[derive(Clone, Copy)]
+/// A transfer that is under way.
 pub(super) struct Transfer {
-    pub(super) other_store: StoreId,
-    /// The time of its last progress.
-    pub(super) moved_at: Instant,
+    pub(super) is_repair: bool,
+    pub(super) holds_place: bool,
 }
 
-impl Transfer {
-    pub(super) fn is_stalled(self, now: Instant) -> bool {
-        now.since(self.moved_at) >= SNAPSHOT_STALLED_AFTER
-    }
-
-    /// Returns whether it holds its place against a new transfer with this store, or with `None`, against every one.
-    pub(super) fn holds_place(self, now: Instant, against: Option<StoreId>) -> bool {
-        !self.is_stalled(now) || against == Some(self.other_store)
-    }
+/// Returns whether a new transfer may begin beside these.
+pub(super) fn has_place(transfers: impl ExactSizeIterator<Item = Transfer> + Clone, is_repair: bool) -> bool {
+    let holders = transfers.clone().filter(|it| it.holds_place);
+    // A repair gets a further place, for the moves of large regions may take minutes.
+    let place_count = SNAPSHOTS_MAX + usize::from(is_repair && holders.clone().all(|it| !it.is_repair));
+    holders.count() < place_count && transfers.len() < place_count + SNAPSHOTS_STALLED_MAX
 }
 
-/// Returns the number of places that a new transfer with this store finds taken.
-pub(super) fn taken_count(
-    now: Instant,
-    transfers: impl ExactSizeIterator<Item = Transfer>,
-    store: Option<StoreId>,
-) -> usize {
-    let least = transfers.len().saturating_sub(SNAPSHOTS_STALLED_MAX);
-    transfers.filter(|it| it.holds_place(now, store)).count().max(least)
+pub(super) fn is_stalled(now: Instant, moved_at: Instant) -> bool {
+    now.since(moved_at) >= SNAPSHOT_STALLED_AFTER
 }
 
 #[cfg(test)]
@@ -42,16 +31,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_few_stalled_transfers_leave_their_places_to_other_stores() {
-        let now = Instant::ZERO + SNAPSHOT_STALLED_AFTER;
-        let transfer =
-            |&(store, moved_at): &(u64, Instant)| Transfer { other_store: StoreId(store), moved_at };
-        let taken_counts = |all: &[(u64, Instant)]| {
-            [Some(1), Some(2), None]
-                .map(|store| taken_count(now, all.iter().map(transfer), store.map(StoreId)))
-        };
-        assert_eq!(taken_counts(&[(1, now), (1, Instant(1))]), [2, 2, 2]);
-        assert_eq!(taken_counts(&[(1, Instant::ZERO), (2, now)]), [2, 1, 1]);
-        assert_eq!(taken_counts(&[3, 4, 5, 6].map(|store| (store, Instant::ZERO))), [2, 2, 2]);
+    fn a_repair_passes_moves_and_all_pass_a_few_stalled_transfers() {
+        // A letter is a move, a repair, or a stalled repair. The answers are for a move and for a repair.
+        for (letters, expected) in [
+            ("r", [true, true]),
+            ("mm", [false, true]),
+            ("mr", [false, false]),
+            ("mms", [false, true]),
+            ("rss", [true, true]),
+            ("rsss", [false, false]),
+        ] {
+            let transfers =
+                letters.bytes().map(|it| Transfer { is_repair: it != b'm', holds_place: it != b's' });
+            assert_eq!([false, true].map(|it| has_place(transfers.clone(), it)), expected, "{letters}");
+        }
     }
 }

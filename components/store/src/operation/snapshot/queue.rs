@@ -21,6 +21,11 @@ pub(super) const COMPACTING: &str = "compactions are behind";
 pub(super) const NOT_INSTALLED: &str = "earlier snapshots are not installed yet";
 pub(super) const TOO_MANY: &str = "too many snapshots are being received";
 
+/// Returns whether a refusal is one of a header, by a store that will soon have capacity again.
+pub(super) fn is_busy(reason: &str) -> bool {
+    [COMPACTING, NOT_INSTALLED, TOO_MANY].contains(&reason)
+}
+
 #[derive(Default)]
 pub(super) struct Queue {
     wanted: VecDeque<Wanted>,
@@ -33,14 +38,21 @@ pub(super) struct Queue {
 impl Queue {
     /// Adds a request. It replaces that of an earlier term, so a long pause does not let the queue grow.
     pub(super) fn push(&mut self, wanted: Wanted) {
-        match self
-            .wanted
-            .iter_mut()
-            .find(|it| (it.region_id, it.to.store_id) == (wanted.region_id, wanted.to.store_id))
-        {
-            Some(earlier) => *earlier = wanted,
+        match self.find(&wanted) {
+            Some(at) => self.wanted[at] = wanted,
             None => self.wanted.push_back(wanted),
         }
+    }
+
+    /// Returns a request to the head of the queue, for its store was busy. If Raft had to ask again, an awaited snapshot could lose
+    /// its turn to every other one.
+    pub(super) fn put_back(&mut self, wanted: Wanted) {
+        let newer = self.find(&wanted).and_then(|at| self.wanted.remove(at));
+        self.wanted.push_front(newer.unwrap_or(wanted));
+    }
+
+    fn find(&self, like: &Wanted) -> Option<usize> {
+        self.wanted.iter().position(|it| (it.region_id, it.to.store_id) == (like.region_id, like.to.store_id))
     }
 
     pub(super) fn put_first(&mut self, regions: &BTreeSet<RegionId>) {
@@ -76,7 +88,7 @@ impl Queue {
     }
 
     pub(super) fn on_refused(&mut self, now: Instant, to: StoreId, reason: &str) {
-        if [DISK_FULL, COMPACTING, NOT_INSTALLED, TOO_MANY].contains(&reason) {
+        if reason == DISK_FULL || is_busy(reason) {
             let pause = self.pauses.entry(to).or_default();
             *pause = (*pause * 2).clamp(SNAPSHOT_PAUSE_MIN, SNAPSHOT_PAUSE_MAX);
             self.paused_until.insert(to, now + *pause);

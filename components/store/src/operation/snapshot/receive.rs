@@ -4,18 +4,18 @@
 use bytes::Bytes;
 use engine::KvEngine;
 use kv::rows::RegionRows;
-use types::{Instant, RegionId, RegionSize, StoreId};
+use types::{Instant, PeerRole, RegionId, RegionSize, StoreId};
 
 use super::{
     SnapshotWorker,
     install::WITH_PAIRS,
-    places::{Transfer, taken_count},
+    places::{Transfer, has_place, is_stalled},
     queue,
 };
 use crate::{
     limits::{
-        SNAPSHOT_CHUNK_BYTES, SNAPSHOT_FILE_CHUNKS, SNAPSHOT_STALL_MAX, SNAPSHOTS_MAX,
-        SNAPSHOTS_REMEMBERED_MAX, SNAPSHOTS_WAITING_MAX,
+        SNAPSHOT_CHUNK_BYTES, SNAPSHOT_FILE_CHUNKS, SNAPSHOT_STALL_MAX, SNAPSHOTS_REMEMBERED_MAX,
+        SNAPSHOTS_WAITING_MAX,
     },
     mail::{OperationMail, ReceivedSnapshot, SnapshotStage},
     message::{SnapshotAck, SnapshotChunk, SnapshotHeader, SnapshotMessage, SnapshotStatus},
@@ -34,11 +34,13 @@ pub(super) struct Receiving {
     /// The size of the rows that have arrived. A user key counts once for each of its rows: an estimate may be too high.
     size: RegionSize,
     moved_at: Instant,
+    /// A time at which the sender had chunks waiting in its lane.
+    queued_at: Instant,
 }
 
 impl Receiving {
     pub(super) fn deadline(&self) -> Instant {
-        self.moved_at + SNAPSHOT_STALL_MAX
+        self.moved_at.max(self.queued_at) + SNAPSHOT_STALL_MAX
     }
 
     pub(super) fn progress(&self) -> (RegionId, u64) {
@@ -110,7 +112,7 @@ impl SnapshotWorker {
         if self.begun.contains(&(from, id)) {
             return;
         }
-        if let Err(reason) = self.admit(now, from, &header) {
+        if let Err(reason) = self.admit(now, &header) {
             return self.ack(from, id, SnapshotStatus::Refused(reason));
         }
         let file = format!("snapshot-{}-{from}-{id}{WITH_PAIRS}", header.region.id);
@@ -132,6 +134,7 @@ impl SnapshotWorker {
             last_key: Bytes::new(),
             size: RegionSize::default(),
             moved_at: now,
+            queued_at: Instant::ZERO,
         };
         self.receiving.insert((from, id), receiving);
         self.ack(from, id, SnapshotStatus::Continue { next_chunk: 0 });
@@ -139,7 +142,7 @@ impl SnapshotWorker {
 
     /// Checks before any data is sent that the engine has room, that few transfers are under way, and that no other
     /// region has these keys.
-    fn admit(&mut self, now: Instant, from: StoreId, header: &SnapshotHeader) -> Result<(), String> {
+    fn admit(&mut self, now: Instant, header: &SnapshotHeader) -> Result<(), String> {
         if header.to.store_id != self.store_id {
             return Err(format!("this is store {}", self.store_id));
         }
@@ -179,12 +182,12 @@ impl SnapshotWorker {
         let older: Vec<_> =
             self.receiving.iter().filter(|(_, other)| same(other)).map(|(key, _)| *key).collect();
         older.into_iter().for_each(|key| self.cancel(key));
-        self.note_queued_chunks();
-        let transfers = self
-            .receiving
-            .iter()
-            .map(|(&(other_store, _), it)| Transfer { other_store, moved_at: it.moved_at });
-        if taken_count(now, transfers, Some(from)) >= SNAPSHOTS_MAX {
+        // A backlog in the sender's lane holds no place, because the sender may have restarted, or ended this transfer.
+        let transfer = |it: &Receiving| Transfer {
+            is_repair: is_for_voter(&it.header),
+            holds_place: !is_stalled(now, it.moved_at),
+        };
+        if !has_place(self.receiving.values().map(transfer), is_for_voter(header)) {
             return Err(queue::TOO_MANY.to_owned());
         }
         Ok(())
@@ -267,16 +270,11 @@ impl SnapshotWorker {
         }
     }
 
-    /// Counts it as progress that the next chunk waits behind those of other transfers.
-    fn note_queued_chunks(&mut self) {
-        for ((from, _), receiving) in &mut self.receiving {
-            receiving.moved_at =
-                receiving.moved_at.max(self.parts.health.snapshot_lanes(*from).queued_there_at);
-        }
-    }
-
     pub(super) fn expire_receiving(&mut self, now: Instant) {
-        self.note_queued_chunks();
+        for ((from, _), receiving) in self.receiving.iter_mut().filter(|(_, it)| it.deadline() <= now) {
+            // The next chunk may wait behind those of other transfers.
+            receiving.queued_at = self.parts.health.snapshot_lanes(*from).queued_there_at;
+        }
         let late: Vec<_> = self
             .receiving
             .iter()
@@ -289,4 +287,9 @@ impl SnapshotWorker {
     fn ack(&mut self, to: StoreId, id: u64, status: SnapshotStatus) {
         self.send(to, SnapshotMessage::Ack(SnapshotAck { id, status }));
     }
+}
+
+/// Returns whether a quorum may wait for a snapshot. Those of moves are for learners.
+fn is_for_voter(header: &SnapshotHeader) -> bool {
+    header.region.find_peer(header.to.id).is_some_and(|peer| peer.role != PeerRole::Learner)
 }

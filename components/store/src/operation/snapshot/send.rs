@@ -10,7 +10,8 @@ use types::{ConfigurationChange, Index, Instant, PeerIdentity, Reason, RegionId,
 
 use super::{
     SnapshotWorker,
-    places::{Transfer, taken_count},
+    places::{self, Transfer, is_stalled},
+    queue,
     source::{Source, SourceError},
 };
 use crate::{
@@ -19,7 +20,7 @@ use crate::{
     ledger::{Account, Reservation},
     limits::{
         ENGINE_SNAPSHOT_OVERDUE, SNAPSHOT_BURST, SNAPSHOT_BYTES_PER_SECOND, SNAPSHOT_CHUNK_BYTES,
-        SNAPSHOT_RESEND_AFTER, SNAPSHOT_STALL_MAX, SNAPSHOT_WINDOW_CHUNKS, SNAPSHOTS_MAX,
+        SNAPSHOT_RESEND_AFTER, SNAPSHOT_STALL_MAX, SNAPSHOT_WINDOW_CHUNKS,
     },
     mail::{OperationMail, SnapshotStage, Wanted},
     message::{SnapshotAck, SnapshotChunk, SnapshotHeader, SnapshotMessage, SnapshotStatus},
@@ -28,7 +29,7 @@ use crate::{
 /// An outgoing transfer.
 pub(super) struct Sending {
     header: SnapshotHeader,
-    is_repair: bool,
+    wanted: Wanted,
     source: Source,
     /// The time from which the remaining chunks go to a spool; `None` once that has ended or failed.
     spools_at: Option<Instant>,
@@ -71,10 +72,6 @@ impl Sending {
         self.times_out_at().min(self.resend_at).min(self.spools_at.unwrap_or(Instant::MAX))
     }
 
-    fn transfer(&self) -> Transfer {
-        Transfer { other_store: self.to_store(), moved_at: self.moved_at }
-    }
-
     fn times_out_at(&self) -> Instant {
         self.moved_at + SNAPSHOT_STALL_MAX
     }
@@ -112,17 +109,18 @@ impl SnapshotWorker {
             unfit_stores.iter().any(|(id, unfitness)| *id == store && unfitness.has(Reason::DiskFull))
         });
         while let Some(wanted) = self.take_next(now) {
-            self.start(now, &wanted);
+            self.start(now, wanted);
         }
     }
 
     fn take_next(&mut self, now: Instant) -> Option<Wanted> {
-        let has_place = |to, is_repair: bool| {
-            // A repair gets a further place, for the moves of large regions may take minutes.
-            let holds_repair_place = |it: &Sending| it.is_repair && it.transfer().holds_place(now, to);
-            let gets_further = is_repair && !self.sending.values().any(holds_repair_place);
-            taken_count(now, self.sending.values().map(Sending::transfer), to)
-                < SNAPSHOTS_MAX + usize::from(gets_further)
+        // A stalled transfer keeps out those to the same store, which would stall as well.
+        let has_place = |to: Option<StoreId>, is_repair| {
+            let transfer = |it: &Sending| Transfer {
+                is_repair: it.wanted.is_repair,
+                holds_place: !is_stalled(now, it.moved_at) || to == Some(it.to_store()),
+            };
+            places::has_place(self.sending.values().map(transfer), is_repair)
         };
         // The queue may hold every region of the store.
         if !has_place(None, true) {
@@ -132,10 +130,10 @@ impl SnapshotWorker {
         self.queue.take_fairest(|it| has_place(Some(it.to.store_id), it.is_repair), sending_count)
     }
 
-    fn start(&mut self, now: Instant, wanted: &Wanted) {
+    fn start(&mut self, now: Instant, wanted: Wanted) {
         let snapshot = self.parts.kv.bulk_snapshot();
         self.next_id += 1;
-        match read_header(self.next_id, wanted, &*snapshot) {
+        match read_header(self.next_id, &wanted, &*snapshot) {
             Ok(Some(header)) => {
                 tracing::info!(
                     region = wanted.region_id.0,
@@ -152,7 +150,7 @@ impl SnapshotWorker {
                 let source = Source::new(snapshot, self.begin_walk(&header), self.chunk_bytes());
                 let sending = Sending {
                     header,
-                    is_repair: wanted.is_repair,
+                    wanted,
                     source,
                     spools_at: Some(now + ENGINE_SNAPSHOT_OVERDUE),
                     stage,
@@ -197,7 +195,11 @@ impl SnapshotWorker {
             }
             SnapshotStatus::Refused(reason) => {
                 self.queue.on_refused(now, from, &reason);
-                self.fail(ack.id, &reason);
+                if !queue::is_busy(&reason) {
+                    self.fail(ack.id, &reason);
+                } else if let Some(wanted) = self.end_unsent(ack.id, &reason) {
+                    self.queue.put_back(wanted);
+                }
             }
         }
     }
@@ -231,7 +233,7 @@ impl SnapshotWorker {
     pub(super) fn pump(&mut self, now: Instant) {
         self.resumes_at = None;
         // A repair may wait for the place of a move.
-        let is_urgent = self.sending.values().any(|it| it.is_repair) || self.queue.has_repair();
+        let is_urgent = self.sending.values().any(|it| it.wanted.is_repair) || self.queue.has_repair();
         // Go on behind the transfer that was served last. If the rate allows one chunk at a time, each transfer gets
         // its turn.
         let behind = self.sending.range(self.last_served.saturating_add(1)..);
@@ -291,7 +293,7 @@ impl SnapshotWorker {
         let chunk_bytes = self.chunk_bytes();
         let sending = self.sending.get_mut(&id)?;
         // A stalled transfer leaves its memory to the one that takes its place.
-        let window_chunks = if sending.transfer().is_stalled(now) { 1 } else { SNAPSHOT_WINDOW_CHUNKS };
+        let window_chunks = if is_stalled(now, sending.moved_at) { 1 } else { SNAPSHOT_WINDOW_CHUNKS };
         let SendStage::Streaming { next_chunk, unacked } = &mut sending.stage else {
             return None;
         };
@@ -330,17 +332,22 @@ impl SnapshotWorker {
         }
     }
 
-    pub(super) fn fail(&mut self, id: u64, reason: &str) {
-        let Some(sending) = self.sending.remove(&id) else { return };
-        let header = sending.header;
+    fn fail(&mut self, id: u64, reason: &str) {
+        if let Some(wanted) = self.end_unsent(id, reason) {
+            self.report(wanted.region_id, wanted.to, SnapshotOutcome::Failed);
+        }
+    }
+
+    fn end_unsent(&mut self, id: u64, reason: &str) -> Option<Wanted> {
+        let wanted = self.sending.remove(&id)?.wanted;
         tracing::info!(
-            region = header.region.id.0,
-            to = header.to.store_id.0,
+            region = wanted.region_id.0,
+            to = wanted.to.store_id.0,
             reason,
             "snapshot was not sent"
         );
         metrics::counter!(telemetry::names::SNAPSHOTS_FAILED, "side" => "sender").increment(1);
-        self.report(header.region.id, header.to, SnapshotOutcome::Failed);
+        Some(wanted)
     }
 
     fn report(&self, region_id: RegionId, to: PeerIdentity, outcome: SnapshotOutcome) {

@@ -218,6 +218,19 @@ fn the_snapshot_for_which_a_client_waits_goes_first() {
     assert!(sent_count(&cluster, is_offer) > 0);
 }
 
+#[test]
+fn a_snapshot_keeps_its_turn_while_its_receiver_is_busy() {
+    let (mut cluster, _) = with_missed_splits(fortified());
+    cluster.is_forgetful = false;
+    cluster.sent.clear();
+    cluster.pass(millis(5_000));
+    let offered = Vec::from_iter(cluster.sent.iter().filter_map(|(_, it)| {
+        let StoreMessage::Snapshot(SnapshotMessage::Header(header)) = it else { return None };
+        Some(header.region.id)
+    }));
+    assert!(offered.len() >= 6 && offered.iter().all(|id| offered[..2].contains(id)), "{offered:?}");
+}
+
 /// A new leader of placement proposes nothing until it has committed in its term, so its peer holds no request.
 #[test]
 fn the_snapshot_that_placement_needs_for_its_quorum_goes_first() {
