@@ -60,3 +60,6 @@ pub const OPENING: &str = "sheaf-opening";
 
 /// The metadata key with a cluster's id. A store refuses a call that names another cluster, and names its own in every answer.
 pub const CLUSTER_ID: &str = "sheaf-cluster-id";
+
+/// The metadata key that marks such a refusal, so that the caller can ask at another address.
+pub const OTHER_CLUSTER: &str = "sheaf-other-cluster";

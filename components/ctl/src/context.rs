@@ -102,7 +102,7 @@ impl Endpoints {
             &parse_addresses(&self.addr.join(","))?,
             &credentials.map_err(|flaw| Failure::new(Code::Usage, "read the certificates").because(&flaw))?,
         )?;
-        self.expect_cluster.map_or(Ok(()), |id| self.cluster.check(id))?;
+        self.expect_cluster.map_or(Ok(()), |id| self.cluster.expect(id))?;
         let comparison = (context.stores.len() > 1 || self.expect_cluster.is_some()).then(Arc::default);
         Ok(Context {
             waits_until: Instant::now() + OPENING_WAIT,
@@ -151,8 +151,9 @@ impl Context {
         })
     }
 
-    /// Adds the stores of `other` behind these.
+    /// Adds the stores of `other`, which the cluster has named, behind these.
     pub(crate) fn or(mut self, other: &Context) -> Context {
+        self.comparison = None;
         let known = self.addresses();
         self.stores.extend(other.stores.iter().filter(|store| !known.contains(&store.address)).cloned());
         self
@@ -163,7 +164,7 @@ impl Context {
         // The client's error would not tell a refusal from a store that is down.
         let question = async |channel| PdClient::new(channel).get_members(GetMembersRequest::default()).await;
         self.call(ANSWER_TIMEOUT, "use the keys", question).await?;
-        let client = Client::connect_without_deadlines(&self.addresses(), self.client_options())
+        let client = Client::connect_without_deadlines(&self.client_addresses().await, self.client_options())
             .await
             .map_err(unreachable)?;
         self.cluster.check(client.cluster_id().0)?;
@@ -173,11 +174,21 @@ impl Context {
     /// Returns a writer of keys in their stored form.
     pub(crate) async fn loader(&self, key_mode: KeyMode, owner: u64) -> Result<Loader> {
         // A client waits a second for its first answer, which a new connection over a slow link may exceed.
-        let connect =
-            async || Loader::connect_as(&self.addresses(), self.client_options(), key_mode, owner).await;
+        let connect = async || {
+            Loader::connect_as(&self.client_addresses().await, self.client_options(), key_mode, owner).await
+        };
         let loader = Box::pin(patiently("connect to the stores", connect)).await?;
         self.cluster.check(loader.cluster_id().0)?;
         Ok(loader)
+    }
+
+    /// A client refuses a list that mixes clusters. That is right for the operator's list, but an address may change hands
+    /// during a long command.
+    async fn client_addresses(&self) -> Vec<String> {
+        match self.comparison {
+            None if self.stores.len() > 1 => Box::pin(self.cluster.own_addresses(&self.stores)).await,
+            None | Some(_) => self.addresses(),
+        }
     }
 
     fn client_options(&self) -> Options {
@@ -245,6 +256,9 @@ impl Context {
                 let failure = match meter.timeout(answer_timeout, Box::pin(question(channel))).await {
                     Some(Ok(answer)) => {
                         return self.cluster.note(answer.metadata()).map(|()| answer.into_inner());
+                    }
+                    Some(Err(status)) if self.cluster.has_left(&status) => {
+                        Failure::new(Code::Unreachable, format!("another cluster answers at {address}"))
                     }
                     Some(Err(status)) => {
                         is_opening |= status.metadata().contains_key(proto::OPENING);

@@ -109,8 +109,9 @@ impl Guard {
             let own = self.cluster_id();
             let [meant, own] =
                 [Some(meant), own.as_ref()].map(|id| id.and_then(|it| it.to_str().ok()).unwrap_or("?"));
-            let text = types::OtherCluster { meant, own }.to_string();
-            return Some(Status::failed_precondition(text).into_http());
+            let mut status = Status::failed_precondition(types::OtherCluster { meant, own }.to_string());
+            status.metadata_mut().insert(proto::OTHER_CLUSTER, 1.into());
+            return Some(status.into_http());
         }
         if let Err(status) = permitted {
             let code = if rule.is_some() { StatusCode::FORBIDDEN } else { StatusCode::NOT_FOUND };

@@ -3,7 +3,9 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use client::{Client, KeyMode, KeyspacePart, TxnOptions, TxnResult};
+use rustix::process::{Pid, Signal, kill_process};
 use script::by_tier;
+use tokio::io::{AsyncBufReadExt, BufReader};
 
 use super::*;
 use crate::watches::Mirror;
@@ -198,5 +200,33 @@ async fn check_restores(cluster: &Cluster, place: &str, (count, time): (u64, Str
         .sheaf(&format!("backup restore {place} --at latest --keyspace shop --kind raw --replace --yes"), 0)
         .await?;
     assert_eq!(raw.checksum(KeyRange::ALL).await?.total_pairs, 2);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_continuous_backup_goes_on_when_another_cluster_takes_its_first_address() -> Result<()> {
+    let mut cluster = start(3).await?;
+    cluster.settle(3).await?;
+    let place = repository_of(&cluster);
+    let mut follower = spawn(&format!("backup follow {place}"), &cluster_variable(&cluster))?;
+    await_saved(&place).await?;
+    let client = cluster.client().await?;
+    cluster.kill(0)?;
+    let addresses = cluster.addresses()[..1].to_vec();
+    let other = Cluster::start(Options { stores: 1, addresses, ..Options::default() }).await?;
+
+    // Without a quorum the watch fails, and the command connects again.
+    cluster.kill(1)?;
+    let mut errors = BufReader::new(follower.stderr.take().context("it is piped")?).lines();
+    while let Some(line) = timeout(TIMEOUT, errors.next_line()).await??
+        && !line.contains("keeps trying")
+    {}
+    cluster.spawn(1)?;
+    eventually("a write", TIMEOUT, async || Ok(client.put("key", "later").await.map(drop)?)).await?;
+    let pid = follower.id().and_then(|id| Pid::from_raw(id.cast_signed())).context("it runs")?;
+    kill_process(pid, Signal::INT)?;
+    end(follower, 0).await?;
+    other.sheaf(&format!("backup restore {place} --at latest --yes"), 0).await?;
+    assert_eq!(other.client().await?.get("key").await?, Some("later".into()));
     Ok(())
 }
