@@ -52,4 +52,4 @@ mod workload;
 pub use load::Schedule;
 pub use plain::{PlainLoad, Throughput};
 pub use record::{Latencies, Second};
-pub use spawn::{Child, Launch, Process, free_addresses, log_tail};
+pub use spawn::{Child, Launch, Process, ReservedPorts, free_addresses, log_tail};

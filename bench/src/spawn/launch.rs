@@ -9,7 +9,7 @@ use std::{
 use anyhow::{Context, Result};
 use ctl::{Code, Failure};
 
-use super::{Spawn, free_addresses, voter_count};
+use super::{ReservedPorts, Spawn, free_addresses, voter_count};
 use crate::{host::Host, system::System};
 
 /// A command line, and the places of its process.
@@ -50,6 +50,7 @@ pub(super) struct Launches {
     pub(super) stores: Vec<Launch>,
     /// PD, which only TiKV has.
     pub(super) placement: Option<Launch>,
+    pub(super) ports: ReservedPorts,
 }
 
 /// Returns the programs of a system, or a failure that names the one which is not installed.
@@ -79,7 +80,7 @@ pub(crate) fn programs(system: System) -> Result<Vec<String>> {
 /// Returns the command lines, and writes the files that they name into `dir`.
 pub(super) fn launches(system: System, spawn: &Spawn, dir: &Path) -> Result<Launches> {
     let (programs, count) = (programs(system)?, spawn.count);
-    let addresses = free_addresses(2 * count + 2)?;
+    let (addresses, ports) = free_addresses(2 * count + 2)?;
     // Each store of the other systems listens at a second address, and so does PD.
     let (addresses, seconds, placement) =
         (&addresses[..count], &addresses[count..2 * count], &addresses[2 * count..]);
@@ -99,7 +100,7 @@ pub(super) fn launches(system: System, spawn: &Spawn, dir: &Path) -> Result<Laun
         });
     }
     let placement = programs.get(1).map(|program| pd(program, count, placement, dir)).transpose()?;
-    Ok(Launches { stores, placement })
+    Ok(Launches { stores, placement, ports })
 }
 
 /// Returns the folder with the certificates of a store or an operator.

@@ -2,11 +2,10 @@
 
 mod child;
 mod launch;
+mod ports;
 mod process;
 
 use std::{
-    hash::{BuildHasher, RandomState},
-    net::TcpListener,
     path::{Path, PathBuf},
     process::Stdio,
 };
@@ -19,12 +18,10 @@ pub(crate) use self::launch::programs;
 pub use self::{
     child::{Child, log_tail},
     launch::Launch,
+    ports::{ReservedPorts, free_addresses},
     process::Process,
 };
-use crate::{
-    limits::{CLUSTER_POLL, STORE_PORTS},
-    system::System,
-};
+use crate::{limits::CLUSTER_POLL, system::System};
 
 /// The name of the operator in the certificates of stores with TLS.
 const OPERATOR: &str = "bench";
@@ -47,6 +44,7 @@ pub(crate) struct Spawn {
 pub(crate) struct Spawned {
     stores: Vec<Process>,
     placement: Option<Process>,
+    _ports: ReservedPorts,
     dir: TempDir,
     /// The operator's certificates, if the stores speak TLS.
     pub(crate) certs: Option<PathBuf>,
@@ -71,6 +69,7 @@ impl Spawned {
         Ok(Spawned {
             placement: launches.placement.map(Process::new).transpose()?,
             stores: launches.stores.into_iter().map(Process::new).collect::<Result<_>>()?,
+            _ports: launches.ports,
             certs: spawn.has_tls.then(|| launch::certs(dir.path(), OPERATOR)),
             dir,
         })
@@ -130,18 +129,4 @@ async fn run(command: &mut Command) -> Result<()> {
     let ended = command.output().await.context("run a command")?;
     ensure!(ended.status.success(), "{}", String::from_utf8_lossy(&ended.stderr).trim().replace('\n', "; "));
     Ok(())
-}
-
-/// Returns free addresses on the loopback interface for child stores. They ascend, so the first store bootstraps the cluster.
-pub fn free_addresses(count: usize) -> Result<Vec<String>> {
-    let mut ports: Vec<u16> = STORE_PORTS.collect();
-    // Two processes that look at the same moment would otherwise find the same ports.
-    let order = RandomState::new();
-    ports.sort_by_cached_key(|port| order.hash_one(port));
-    let free = ports.into_iter().map(|port| format!("127.0.0.1:{port}"));
-    let mut addresses: Vec<_> =
-        free.filter(|address| TcpListener::bind(address).is_ok()).take(count).collect();
-    ensure!(addresses.len() == count, "fewer than {count} of the ports {STORE_PORTS:?} are free");
-    addresses.sort();
-    Ok(addresses)
 }

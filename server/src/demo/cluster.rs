@@ -13,6 +13,7 @@ use crate::failure::{Code, Failure, Result};
 pub(super) struct DemoCluster {
     stores: Vec<Process>,
     addresses: Vec<String>,
+    _ports: bench::ReservedPorts,
     folder: Folder,
 }
 
@@ -21,7 +22,7 @@ impl DemoCluster {
     pub(super) fn start(store_count: usize) -> Result<DemoCluster> {
         let folder = Folder::create().context("make a temporary directory")?;
         let program = std::env::current_exe().context("start a store")?;
-        let addresses = bench::free_addresses(store_count)?;
+        let (addresses, ports) = bench::free_addresses(store_count)?;
         let join = if store_count == 1 { &[] } else { addresses.as_slice() };
         let mut stores = Vec::new();
         for (at, address) in addresses.iter().enumerate() {
@@ -29,7 +30,7 @@ impl DemoCluster {
             let launch = Launch::store(Command::new(&program), address, &data_dir, join);
             stores.push(Process::new(launch.sharing_machine(store_count))?);
         }
-        Ok(DemoCluster { stores, addresses, folder })
+        Ok(DemoCluster { stores, addresses, _ports: ports, folder })
     }
 
     /// Returns the addresses in ascending order. The store with the first address bootstraps the cluster.
