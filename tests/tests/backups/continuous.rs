@@ -3,12 +3,12 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use client::{Client, KeyMode, KeyspacePart, TxnOptions, TxnResult};
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Signal, kill_process};
 use script::by_tier;
 use tokio::io::{AsyncBufReadExt, BufReader};
 
 use super::*;
-use crate::watches::Mirror;
+use crate::{commands::pid_of, watches::Mirror};
 
 const ACCOUNT_COUNT: u64 = 20;
 const BALANCE: i64 = 100;
@@ -223,8 +223,7 @@ async fn a_continuous_backup_goes_on_when_another_cluster_takes_its_first_addres
     {}
     cluster.spawn(1)?;
     eventually("a write", TIMEOUT, async || Ok(client.put("key", "later").await.map(drop)?)).await?;
-    let pid = follower.id().and_then(|id| Pid::from_raw(id.cast_signed())).context("it runs")?;
-    kill_process(pid, Signal::INT)?;
+    kill_process(pid_of(&follower)?, Signal::INT)?;
     end(follower, 0).await?;
     other.sheaf(&format!("backup restore {place} --at latest --yes"), 0).await?;
     assert_eq!(other.client().await?.get("key").await?, Some("later".into()));

@@ -76,7 +76,7 @@ impl Running {
     }
 }
 
-fn pid_of(child: &Child) -> Result<Pid> {
+pub(crate) fn pid_of(child: &Child) -> Result<Pid> {
     Pid::from_raw(i32::try_from(child.id().context("it runs")?)?).context("a process id")
 }
 
