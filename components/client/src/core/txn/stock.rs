@@ -51,3 +51,101 @@ pub async fn guard(cluster: &impl Cluster, command: &TxnCommand) -> TxnResult<()
     }
     Ok(())
 }
+
+#[cfg(test)]
+mod tests {
+    use std::{cell::Cell, time::Duration};
+
+    use futures::FutureExt;
+    use types::{
+        Instant, KeyRange, Outcome,
+        txn::{Heartbeat, Lock},
+    };
+
+    use super::*;
+    use crate::core::{Reply, Work, txn::TxnWork};
+
+    const START_TS: Timestamp = Timestamp(10);
+
+    /// The regions of an asynchronous commit whose client has died during the prewrite.
+    struct Abandoned {
+        /// The `min_commit_ts` of each secondary's lock; `None` where no prewrite has arrived.
+        secondaries: [Option<u64>; 2],
+        /// The primary's commit timestamp, as soon as its lock has ended.
+        decided: Cell<Option<Timestamp>>,
+    }
+
+    fn lock(min_commit_ts: u64) -> Lock {
+        Lock {
+            key: "a".into(),
+            primary: "a".into(),
+            start_ts: START_TS,
+            min_commit_ts: Timestamp(min_commit_ts),
+            is_async: true,
+            secondaries: vec!["b".into(), "c".into()],
+            ..Lock::default()
+        }
+    }
+
+    impl Abandoned {
+        fn outcomes(&self, command: &TxnCommand) -> Vec<TxnOutcome> {
+            if let TxnCommand::Resolve(request) = command {
+                self.decided.set(Some(request.fates[0].commit_ts));
+                return vec![TxnOutcome::Done];
+            } else if let TxnCommand::CheckSecondaries(_) = command {
+                let outcome = |at: Option<u64>| TxnOutcome::Secondaries {
+                    locks: Vec::from_iter(at.map(lock)),
+                    commit_ts: Timestamp::ZERO,
+                };
+                return self.secondaries.map(outcome).into();
+            }
+            assert!(matches!(command, TxnCommand::CheckStatus(_)), "{command:?}");
+            vec![TxnOutcome::Status(match self.decided.get() {
+                None => Status::Locked { lock: lock(13), is_passable: false },
+                Some(Timestamp::ZERO) => Status::RolledBack,
+                Some(commit_ts) => Status::Committed(commit_ts),
+            })]
+        }
+    }
+
+    impl Cluster for Abandoned {
+        type Heart = ();
+
+        async fn carry_out(&self, work: Work) -> crate::Result<Reply> {
+            let Work::Txn(TxnWork::Write(command)) = work else { panic!("{work:?}") };
+            let part = |outcome| (KeyRange::ALL, Reply::Written(Outcome::Txn(Box::new(outcome))));
+            Ok(Reply::Parts(self.outcomes(&command).into_iter().map(part).collect()))
+        }
+        async fn timestamp(&self) -> crate::Result<Timestamp> {
+            Ok(Timestamp(20))
+        }
+        fn has_keyspaces(&self) -> bool {
+            false
+        }
+        fn now(&self) -> Instant {
+            Instant::ZERO
+        }
+        async fn sleep(&self, _: Duration) {}
+        fn detach(&self, _: TxnCommand) {}
+        fn start_heart(&self, _: Heartbeat) {}
+    }
+
+    #[test]
+    fn an_asynchronous_commit_is_decided_by_all_its_keys_ahead_of_the_crates_cleanup() {
+        let cleanup = TxnCommand::CheckStatus(CheckStatus {
+            primary: "a".into(),
+            start_ts: START_TS,
+            current_ts: Timestamp::MAX,
+            ..CheckStatus::default()
+        });
+        assert!(needs_guard(&cleanup));
+        // The crate would commit the first two at 12.
+        for (secondaries, commit_ts) in
+            [([Some(12), None], 0), ([Some(11), Some(12)], 13), ([Some(14), Some(12)], 14)]
+        {
+            let cluster = Abandoned { secondaries, decided: Cell::new(None) };
+            assert_eq!(guard(&cluster, &cleanup).now_or_never(), Some(Ok(())));
+            assert_eq!(cluster.decided.get(), Some(Timestamp(commit_ts)), "{secondaries:?}");
+        }
+    }
+}
