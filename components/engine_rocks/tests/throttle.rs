@@ -30,3 +30,21 @@ fn an_eager_writer_is_slowed_and_never_meets_a_stall_of_rocksdb() {
         "{written:?}"
     );
 }
+
+#[test]
+fn memtables_that_were_sealed_early_slow_writers_like_full_ones() {
+    let folder = tempfile::tempdir().unwrap();
+    // RocksDB seals each memtable at a quarter of its size, as an early flush would, and flushes none of the first two.
+    let variant = "write_buffer_size=1048576;min_write_buffer_number_to_merge=3".to_owned();
+    let options = Options { kv_memtable_bytes: 4 << 20, variant, ..Options::default() };
+    let kv = RocksKv::open(folder.path(), &options).unwrap();
+    let is_slowed_after = |key: u32| {
+        let mut batch = KvBatch::new();
+        batch.put(&[&key.to_be_bytes()], &[&[7; 16 << 10]]);
+        kv.write(&batch).unwrap();
+        kv.batch_bytes_max().is_some()
+    };
+    // A memtable takes about 64 values.
+    let first = (0..192).position(is_slowed_after);
+    assert!(first.is_some_and(|key| key >= 120), "{first:?}");
+}

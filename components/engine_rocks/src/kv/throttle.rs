@@ -54,6 +54,7 @@ pub(super) struct Backlog {
 pub(super) struct Throttle {
     table_bytes: u64,
     memtables_bytes: usize,
+    memtable_count: u8,
     state: Mutex<State>,
 }
 
@@ -86,6 +87,7 @@ impl Throttle {
         Throttle {
             table_bytes: options.table_bytes,
             memtables_bytes: options.kv_memtable_bytes * usize::from(options.kv_memtable_count),
+            memtable_count: options.kv_memtable_count,
             state: Mutex::new(State {
                 backlog,
                 debts,
@@ -146,11 +148,11 @@ impl Throttle {
         let all_bytes = db.property(properties::LIVE_SST_FILES_SIZE);
         let owed_bytes = (OWED_TABLES * self.table_bytes).max(all_bytes / 2) as f64;
         let is_compacting = db.property(properties::NUM_RUNNING_COMPACTIONS) > 0;
-        let is_flushing = db.property(properties::NUM_IMMUTABLE_MEM_TABLE) > 0;
+        let sealed_count = db.property(properties::NUM_IMMUTABLE_MEM_TABLE);
         let readings = [
             (level0_count as f64, LEVEL0_COUNTS, is_compacting),
             (pending_bytes as f64, (owed_bytes, 4.0 * owed_bytes), is_compacting),
-            (files::memtable_bytes(db) as f64 / self.memtables_bytes as f64, MEMTABLE_SHARES, is_flushing),
+            (self.memtable_share(db, sealed_count), MEMTABLE_SHARES, sealed_count > 0),
         ];
         let seconds = std::mem::replace(&mut state.looked_at, Instant::now()).elapsed().as_secs_f64();
         let written_bytes = std::mem::take(&mut state.written_bytes) as f64;
@@ -159,6 +161,17 @@ impl Throttle {
         }
         let rate = state.debts.iter().filter_map(|debt| debt.rate(self.table_bytes as f64)).reduce(f64::min);
         state.backlog = Backlog { level0_count, pending_bytes, rate };
+    }
+
+    /// Returns the share of all memtables that is taken. A flush may seal a memtable that is nearly empty, but RocksDB stalls by
+    /// their number. So they count as full as soon as the next one would begin the stall.
+    fn memtable_share(&self, db: &Db, sealed_count: u64) -> f64 {
+        let share = |bytes: u64| bytes as f64 / self.memtables_bytes as f64;
+        if sealed_count + 2 < self.memtable_count.into() {
+            return share(files::memtable_bytes(db));
+        }
+        let active_bytes = db.property(properties::CUR_SIZE_ACTIVE_MEM_TABLE);
+        sealed_count as f64 / f64::from(self.memtable_count) + share(active_bytes)
     }
 }
 
