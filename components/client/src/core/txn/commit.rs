@@ -214,50 +214,29 @@ mod tests {
     use std::time::Duration;
 
     use futures::FutureExt;
-    use types::{Instant, txn::Heartbeat};
 
     use super::*;
     use crate::core::{
         Reply, Work,
-        txn::{TxnOptions, TxnWork},
+        txn::{TxnOptions, TxnWork, fake::Fake},
     };
 
     /// A cluster behind a full queue. It takes no other request than a prewrite that outlives the wait.
     struct Overloaded;
 
-    impl Cluster for Overloaded {
-        type Heart = ();
+    impl Fake for Overloaded {
+        const QUEUE_TIME_MAX: Duration = Duration::from_secs(10);
 
-        async fn carry_out(&self, work: Work) -> crate::Result<Reply> {
+        fn latest_ts(&self) -> Timestamp {
+            Timestamp(1)
+        }
+
+        fn answer(&self, work: Work) -> crate::Result<Reply> {
             let Work::Txn(TxnWork::Write(command)) = work else { panic!("{work:?}") };
             let TxnCommand::Prewrite(request) = *command else { panic!("{command:?}") };
             assert!(request.ttl_ms > 10_000 && request.max_commit_ts.time().0 > 10_000, "{request:?}");
             Err(Error::TimedOutBeforeSending(Cause::NotSent(CallError::OVERLOAD.to_owned())))
         }
-
-        async fn timestamp(&self) -> crate::Result<Timestamp> {
-            Ok(Timestamp(1))
-        }
-
-        fn has_keyspaces(&self) -> bool {
-            false
-        }
-
-        fn queue_time_max(&self) -> Duration {
-            Duration::from_secs(10)
-        }
-
-        fn now(&self) -> Instant {
-            Instant::ZERO
-        }
-
-        async fn sleep(&self, _: Duration) {}
-
-        fn detach(&self, command: TxnCommand) {
-            panic!("{command:?}")
-        }
-
-        fn start_heart(&self, _: Heartbeat) {}
     }
 
     #[test]

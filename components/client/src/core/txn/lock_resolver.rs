@@ -213,15 +213,11 @@ mod tests {
     use std::cell::RefCell;
 
     use futures::FutureExt;
-    use types::{
-        Instant,
-        txn::{Heartbeat, TxnCommand},
-    };
 
     use super::*;
     use crate::{
         Cause,
-        core::{Reply, Work},
+        core::{Reply, Work, txn::fake::Fake},
     };
 
     /// A store whose regions do not answer, with the safe points of placement.
@@ -230,24 +226,14 @@ mod tests {
 
     const NOW: WallTime = WallTime(1 << 40);
 
-    impl Cluster for CutOff {
-        type Heart = ();
+    impl Fake for CutOff {
+        fn latest_ts(&self) -> Timestamp {
+            Timestamp::at(NOW)
+        }
 
-        async fn carry_out(&self, _: Work) -> crate::Result<Reply> {
+        fn answer(&self, _: Work) -> crate::Result<Reply> {
             Err(crate::Error::Failed(Cause::NotSent("cut off".to_owned())))
         }
-        async fn timestamp(&self) -> crate::Result<Timestamp> {
-            Ok(Timestamp::at(NOW))
-        }
-        fn has_keyspaces(&self) -> bool {
-            false
-        }
-        fn now(&self) -> Instant {
-            Instant::ZERO
-        }
-        async fn sleep(&self, _: Duration) {}
-        fn detach(&self, _: TxnCommand) {}
-        fn start_heart(&self, _: Heartbeat) {}
     }
 
     impl OwnStore for CutOff {

@@ -10,6 +10,8 @@
 //! | `work.rs` | divides a step into regions |
 
 mod commit;
+#[cfg(test)]
+mod fake;
 pub mod lock_resolver;
 mod resolve;
 mod stock;

@@ -54,16 +54,16 @@ pub async fn guard(cluster: &impl Cluster, command: &TxnCommand) -> TxnResult<()
 
 #[cfg(test)]
 mod tests {
-    use std::{cell::Cell, time::Duration};
+    use std::cell::Cell;
 
     use futures::FutureExt;
-    use types::{
-        Instant, KeyRange, Outcome,
-        txn::{Heartbeat, Lock},
-    };
+    use types::{KeyRange, Outcome, txn::Lock};
 
     use super::*;
-    use crate::core::{Reply, Work, txn::TxnWork};
+    use crate::core::{
+        Reply, Work,
+        txn::{TxnWork, fake::Fake},
+    };
 
     const START_TS: Timestamp = Timestamp(10);
 
@@ -108,26 +108,16 @@ mod tests {
         }
     }
 
-    impl Cluster for Abandoned {
-        type Heart = ();
+    impl Fake for Abandoned {
+        fn latest_ts(&self) -> Timestamp {
+            Timestamp(20)
+        }
 
-        async fn carry_out(&self, work: Work) -> crate::Result<Reply> {
+        fn answer(&self, work: Work) -> crate::Result<Reply> {
             let Work::Txn(TxnWork::Write(command)) = work else { panic!("{work:?}") };
             let part = |outcome| (KeyRange::ALL, Reply::Written(Outcome::Txn(Box::new(outcome))));
             Ok(Reply::Parts(self.outcomes(&command).into_iter().map(part).collect()))
         }
-        async fn timestamp(&self) -> crate::Result<Timestamp> {
-            Ok(Timestamp(20))
-        }
-        fn has_keyspaces(&self) -> bool {
-            false
-        }
-        fn now(&self) -> Instant {
-            Instant::ZERO
-        }
-        async fn sleep(&self, _: Duration) {}
-        fn detach(&self, _: TxnCommand) {}
-        fn start_heart(&self, _: Heartbeat) {}
     }
 
     #[test]
