@@ -20,6 +20,8 @@ mod faulty;
 #[cfg(feature = "processes")]
 mod golden;
 #[cfg(feature = "processes")]
+mod growth;
+#[cfg(feature = "processes")]
 mod load;
 #[cfg(feature = "processes")]
 mod machines;
@@ -50,6 +52,8 @@ pub use damage::{flip_in_file, noise};
 pub use faulty::FaultyMachines;
 #[cfg(feature = "processes")]
 pub use golden::{Golden, GoldenValue};
+#[cfg(feature = "processes")]
+pub use growth::check_growth;
 #[cfg(feature = "processes")]
 pub use load::{Load, Tally};
 #[cfg(feature = "processes")]

@@ -5,9 +5,8 @@ use std::{fs, path::Path};
 use anyhow::{Result, ensure};
 use chart::{Chart, Line, Scale};
 use serde::Serialize;
+use tests::check_growth;
 
-/// The part by which the first store's memory and open files may be higher in the last quarter than in the one before.
-const GROWTH_MAX: f64 = 1.2;
 /// The files of eight flushes and a round of garbage collection, by which their number swings.
 const FILES_SWING: f64 = 32.0;
 /// The most bytes on a disk for each byte of its data, and those of its log and of level 0.
@@ -55,17 +54,10 @@ pub(super) fn check(points: &[Point], peak: Usage, memory_bytes_max: f64, data_b
         disk_bytes <= DISK_FACTOR_MAX * data_bytes + DISK_SPARE_BYTES,
         "a disk has held {disk_bytes} bytes"
     );
-    let loaded: Vec<_> =
-        points.iter().filter(|it| it.per_second.is_some()).filter_map(|it| it.stores[0]).collect();
-    let (third, last) = loaded[loaded.len() / 2..].split_at(loaded.len() / 4);
-    let check = |name: &str, swing: f64, figure: fn(&Usage) -> f64| {
-        let [before, after] =
-            [third, last].map(|part| part.iter().map(figure).sum::<f64>() / part.len() as f64);
-        ensure!(after <= GROWTH_MAX * before + swing, "{name} has grown from {before:.0} to {after:.0}");
-        Ok(())
-    };
-    check("the memory", 0.0, |it| it.memory_bytes)?;
-    check("the number of open files", FILES_SWING, |it| it.open_files)
+    let loaded = points.iter().filter(|it| it.per_second.is_some()).filter_map(|it| it.stores[0]);
+    let (memory, files): (Vec<_>, Vec<_>) = loaded.map(|it| (it.memory_bytes, it.open_files)).unzip();
+    check_growth("the memory", &memory, 0.0)?;
+    check_growth("the number of open files", &files, FILES_SWING)
 }
 
 pub(super) fn draw(points: &[Point], path: &Path) -> Result<()> {
