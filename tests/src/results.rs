@@ -31,10 +31,12 @@ pub struct Origin {
 /// Rows of cells. The first row names the columns.
 pub type Table = Vec<Vec<String>>;
 
-/// Fails unless the page has a place for the table with this name.
+/// Fails unless [`publish`] can put the table with this name into the page. A measurement asks first, because it may take hours.
 pub fn check_place(page: &Path, name: &str) -> Result<()> {
     ensure!(read(page)?.contains(&[START, name, START_TAIL].concat()), "the page has no place for {name}");
-    Ok(())
+    let folder = page.with_file_name("results");
+    ensure!(folder.is_dir(), "the folder {} is missing", folder.display());
+    fill(page, |other| if other == name { Ok(Default::default()) } else { load(page, other) }).map(drop)
 }
 
 /// Replaces a result file, and writes the tables of its page again.
@@ -62,6 +64,10 @@ pub fn load(page: &Path, name: &str) -> Result<(Origin, Table)> {
 
 /// Returns the text of a page with the tables of its result files. Fails if the page has any other table.
 pub fn with_tables(page: &Path) -> Result<String> {
+    fill(page, |name| load(page, name))
+}
+
+fn fill(page: &Path, results: impl Fn(&str) -> Result<(Origin, Table)>) -> Result<String> {
     let (mut text, mut last) = (String::new(), Origin::default());
     for part in read(page)?.split_inclusive(END) {
         let (prose, marked) = part.split_once(START).unwrap_or((part, ""));
@@ -72,7 +78,7 @@ pub fn with_tables(page: &Path) -> Result<String> {
         }
         let (name, old) = marked.split_once(START_TAIL).context("a marker is cut off")?;
         ensure!(old.ends_with(END) && !old.contains(START), "the table {name} has no end");
-        let (origin, table) = load(page, name)?;
+        let (origin, table) = results(name)?;
         let caption = if origin == last { String::new() } else { origin.caption() };
         text += &format!("{START}{name}{START_TAIL}\n{caption}{}\n{END}", markdown(&table));
         last = origin;
@@ -114,6 +120,23 @@ mod tests {
     fn every_table_of_the_benchmarks_is_that_of_its_result_file() {
         let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/reference/benchmarks.md");
         assert!(with_tables(&page).unwrap() == read(&page).unwrap(), "`measure page` writes the tables");
+    }
+
+    #[test]
+    fn a_page_that_cannot_be_written_again_is_refused_ahead_of_the_measurement() {
+        let folder = tempfile::tempdir().unwrap();
+        let page = folder.path().join("page.md");
+        let check_in = |text: String| {
+            fs::write(&page, text)?;
+            check_place(&page, "new")
+        };
+        let refusal = |text| check_in(text).unwrap_err().to_string();
+        let [new, old] = ["new", "old"].map(|name| [START, name, START_TAIL, END].concat());
+        assert!(refusal(new.clone()).ends_with("results is missing"));
+        fs::create_dir(folder.path().join("results")).unwrap();
+        check_in(new.clone()).unwrap();
+        assert!(refusal(format!("{new}{old}")).ends_with("old.jsonl"));
+        assert!(refusal(format!("{new}| typed |\n")).starts_with("a table has no result file"));
     }
 
     #[test]
