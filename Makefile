@@ -147,8 +147,9 @@ ext4: needs-ext4 build        ## a store fills real file systems of 500 MiB to 4
 RELEASE_1 := 6edfa72
 RELEASE_2 := deeb81f4
 RELEASE_3 := 69cde7af
+RELEASE_4 := 78068525
 
-upgrade: needs-upgrade upgrade-from-1 upgrade-from-2 upgrade-from-3 ## rolling upgrades from the binaries of earlier releases, which it builds once
+upgrade: needs-upgrade upgrade-from-1 upgrade-from-2 upgrade-from-3 upgrade-from-4 ## rolling upgrades from the binaries of earlier releases, which it builds once
 
 upgrade-from-%: build
 	scripts/released.sh $(RELEASE_$*) $(TARGET)/released

@@ -169,7 +169,7 @@ impl ClusterVersion {
     pub const FIRST: ClusterVersion = ClusterVersion(1);
 
     /// The highest version that this binary knows.
-    pub const LATEST: ClusterVersion = ClusterVersion(4);
+    pub const LATEST: ClusterVersion = ClusterVersion(5);
 
     /// Reads a field that binaries of the first version leave at zero.
     #[must_use]
