@@ -11,16 +11,20 @@ use std::{
 
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
-use client::{Client, KeyMode, TxnOptions};
+use client::{Client, KeyMode, KeyRange, TxnOptions, Watch};
+use engine::{KvEngine, LogEngine};
+use engine_rocks::{RocksKv, RocksLog};
+use prost::Message;
 use proto::{kvrpcpb, tikvpb::tikv_client::TikvClient};
 use serde::{Deserialize, Serialize};
-use types::{ClusterVersion, memcomparable::encode_key};
+use types::{ClusterVersion, feed::Cursor, memcomparable::encode_key};
 
 use crate::{Cluster, FaultyMachines, Options, eventually, region_context};
 
 const STORES: [&str; 3] = ["store-1", "store-2", "store-3"];
 const BACKUPS: &str = "backups";
 const ENCRYPTED_BACKUPS: &str = "encrypted-backups";
+const CONTINUOUS_BACKUP: &str = "continuous-backup";
 const BACKUP_KEY: &str = "backup.key";
 const RECORD: &str = "golden.json";
 const DOWNTIME_SECONDS: i64 = 60;
@@ -44,6 +48,8 @@ pub struct Golden {
     pub last_backup: Option<String>,
     /// True if [`Golden::encrypted_repository`] has a backup of the same keys.
     pub has_encrypted_backup: bool,
+    /// The last changes of a feed. If there is one, [`Golden::continuous_repository`] ends with the same keys as the backups.
+    pub feed: Option<GoldenFeed>,
     /// The keys of transactions that begin with `key-`, at some timestamps.
     pub snapshots: BTreeMap<u64, Vec<(String, String)>>,
     /// The start of each open transaction, by the name of its [`Golden::lock_keys`].
@@ -55,6 +61,40 @@ pub struct GoldenValue {
     pub value: Vec<u8>,
     /// The end of its life, in seconds since 1970.
     pub expires_at: Option<u64>,
+}
+
+/// The changes of the keys that begin with `key-`, from a cursor up to a timestamp.
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GoldenFeed {
+    pub cursor: String,
+    pub last_ts: u64,
+    /// Each with its timestamp, in the bytes that journals and backups store.
+    pub changes: Vec<(u64, Vec<u8>)>,
+}
+
+impl GoldenFeed {
+    /// Returns a watch of those keys.
+    #[must_use]
+    pub fn watch(client: &Client, cursor: Option<Cursor>) -> Watch {
+        client.watch(KeyRange::with_prefix(Golden::txn_key(client, "key-").as_bytes()), cursor)
+    }
+
+    /// Reads the changes from a cluster.
+    pub async fn read(client: &Client, cursor: &str, last_ts: u64) -> Result<GoldenFeed> {
+        let mut watch = GoldenFeed::watch(client, Some(cursor.parse()?));
+        let mut feed = GoldenFeed { cursor: cursor.to_owned(), last_ts, changes: Vec::new() };
+        loop {
+            let next = watch.next().await?;
+            for change in next.changes.iter().filter(|change| change.ts.0 <= last_ts) {
+                let mut bytes = Vec::new();
+                change.put(&mut bytes);
+                feed.changes.push((change.ts.0, bytes));
+            }
+            if next.resolved_ts().0 >= last_ts {
+                return Ok(feed);
+            }
+        }
+    }
 }
 
 impl Golden {
@@ -85,6 +125,11 @@ impl Golden {
     pub fn encrypted_repository(cluster: &Cluster) -> String {
         let path = cluster.folder().join(ENCRYPTED_BACKUPS);
         format!("{} --key-file {}", path.display(), Golden::key_file(cluster))
+    }
+
+    #[must_use]
+    pub fn continuous_repository(cluster: &Cluster) -> String {
+        cluster.folder().join(CONTINUOUS_BACKUP).display().to_string()
     }
 
     #[must_use]
@@ -131,7 +176,7 @@ impl Golden {
             "-czf",
         ]);
         tar.arg(archive(name)).arg("-C").arg(cluster.folder());
-        run(tar.args([RECORD, BACKUPS, ENCRYPTED_BACKUPS, BACKUP_KEY]).args(STORES))
+        run(tar.args([RECORD, BACKUPS, ENCRYPTED_BACKUPS, CONTINUOUS_BACKUP, BACKUP_KEY]).args(STORES))
     }
 
     /// Starts the binary under test on the directories of an archive, at new addresses.
@@ -154,6 +199,24 @@ impl Golden {
             machines.cluster.spawn(at)?;
         }
         Ok((golden, machines))
+    }
+
+    /// Returns for each store of an archive the number of entries that only its log has, and that a start must apply.
+    pub fn unapplied_counts(name: &str) -> Result<Vec<u64>> {
+        let (cluster, options) = (Cluster::prepare(Options::default())?, engine_rocks::Options::default());
+        Golden::extract(name, &cluster)?;
+        let count = |at| {
+            let log = RocksLog::open(&cluster.data_dir(at).join("log"), &options)?;
+            let data = RocksKv::open(&cluster.data_dir(at).join("kv"), &options)?;
+            let mut count = 0;
+            for (region_id, state) in log.raft_states_with_ends()? {
+                let row = data.get(&kv::keys::apply_state_key(region_id))?.unwrap_or_default();
+                let applied = proto::disk::ApplyState::decode(row)?.position;
+                count += applied.map_or(0, |it| state.last.index.0.saturating_sub(it.index));
+            }
+            Ok(count)
+        };
+        (0..STORES.len()).map(count).collect()
     }
 
     fn extract(name: &str, cluster: &Cluster) -> Result<Golden> {

@@ -51,7 +51,7 @@ pub use damage::{flip_in_file, noise};
 #[cfg(feature = "processes")]
 pub use faulty::FaultyMachines;
 #[cfg(feature = "processes")]
-pub use golden::{Golden, GoldenValue};
+pub use golden::{Golden, GoldenFeed, GoldenValue};
 #[cfg(feature = "processes")]
 pub use growth::check_growth;
 #[cfg(feature = "processes")]

@@ -11,8 +11,8 @@ mod transactions;
 use std::time::Duration;
 
 use anyhow::Result;
-use client::KeyMode;
-use tests::{Cluster, Golden, Options, Verb};
+use client::{KeyMode, core::txn::Cluster as _};
+use tests::{Cluster, Golden, GoldenFeed, Options, Verb};
 use types::ClusterVersion;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -57,6 +57,25 @@ async fn use_settings(cluster: &Cluster, golden: &mut Golden) -> Result<()> {
     cluster.sheaf("region verify 2", 0).await?;
     golden.expect("region show 2 -o json", &["\"verified\":\"20"]);
     Ok(())
+}
+
+/// Begins a continuous backup with its feed. Returns the cursor of a watch.
+async fn begin_feed(cluster: &Cluster) -> Result<String> {
+    follow(cluster).await?;
+    Ok(GoldenFeed::watch(&cluster.client().await?, None).next().await?.cursor.to_string())
+}
+
+/// Saves the changes since then in the continuous backup, and in the record.
+async fn end_feed(cluster: &Cluster, golden: &mut Golden, cursor: &str) -> Result<()> {
+    let client = cluster.client().await?;
+    golden.feed = Some(GoldenFeed::read(&client, cursor, client.timestamp().await?.0).await?);
+    golden.expect("feed list", &["backup"]);
+    follow(cluster).await
+}
+
+async fn follow(cluster: &Cluster) -> Result<()> {
+    let repository = Golden::continuous_repository(cluster);
+    cluster.sheaf(&format!("backup follow {repository} --exit-after 15s"), 0).await.map(drop)
 }
 
 /// Makes the backups that the archive has beside the directories.

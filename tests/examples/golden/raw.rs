@@ -14,7 +14,7 @@ use proto::{
 };
 use tests::{Cluster, Golden, GoldenValue, Options, eventually};
 
-use crate::{TIMEOUT, back_up, use_settings};
+use crate::{TIMEOUT, back_up, begin_feed, end_feed, use_settings};
 
 const CENTURY: Duration = Duration::from_secs(100 * 365 * 86_400);
 
@@ -52,11 +52,13 @@ pub(crate) async fn write(options: Options, name: &str) -> Result<()> {
     }
     writer.cluster.whole(3).await?;
     writer.pin().await?;
+    let cursor = begin_feed(&writer.cluster).await?;
     writer.write_keys(2).await?;
     let client_id = (now()? * 1_000) << 18;
     ensure!(Golden::swap(&writer.cluster, client_id).await?);
     writer.note(Golden::SESSION_KEY.into(), Golden::SESSION_KEY.into(), None);
     writer.golden.session = Some(client_id);
+    end_feed(&writer.cluster, &mut writer.golden, &cursor).await?;
     back_up(&writer.cluster, &mut writer.golden).await?;
     writer.kill_and_pack(name).await
 }

@@ -18,7 +18,7 @@ use types::{
     memcomparable::{encode_key, encode_range},
 };
 
-use crate::{TIMEOUT, back_up, use_settings};
+use crate::{TIMEOUT, back_up, begin_feed, end_feed, use_settings};
 
 const CENTURY_MS: u64 = 100 * 365 * 86_400_000;
 
@@ -51,7 +51,7 @@ pub(crate) async fn write(options: Options, name: &str) -> Result<()> {
         loader.put(vec![Pair { key, value: "raw".into(), ttl_seconds: 0 }]).run().await?;
     }
 
-    let mut pairs = BTreeMap::new();
+    let (cursor, mut pairs) = (begin_feed(&cluster).await?, BTreeMap::new());
     for (step, mode) in [(1, CommitMode::TwoPhase), (2, CommitMode::Async), (59, CommitMode::OnePhase)] {
         let options = TxnOptions { commit_mode: mode, awaits_cleanup: true, ..Golden::txn_options() };
         let mut txn = client.begin_transaction(options).await?;
@@ -67,6 +67,7 @@ pub(crate) async fn write(options: Options, name: &str) -> Result<()> {
         golden.snapshots.insert(client.timestamp().await?.0, live.collect());
     }
     archive_deletions(&mut cluster, &client, &mut golden).await?;
+    end_feed(&cluster, &mut golden, &cursor).await?;
     back_up(&cluster, &mut golden).await?;
     leave_restore(&cluster, &client, &key("restored")).await?;
     leave_locks(&client, &mut golden, "flushed").await?;

@@ -50,7 +50,7 @@ const DIARY_PHRASES: &[&str] = &[
 ];
 
 /// The commits that wrote the released formats, and the pages that describe formats and upgrades.
-const FORMAT_COMMITS: &[&str] = &["6edfa72", "7a8f4d8", "deeb81f4", "69cde7af"];
+const FORMAT_COMMITS: &[&str] = &["6edfa72", "7a8f4d8", "deeb81f4", "69cde7af", "78068525"];
 const FORMAT_PAGES: &[&str] =
     &["docs/manual/upgrade.md", "docs/internals/disk-format.md", "CONTRIBUTING.md", "CHANGELOG.md"];
 

@@ -4,7 +4,8 @@ use std::{collections::BTreeMap, time::SystemTime};
 
 use anyhow::{Context, Result, ensure};
 use client::{KeyMode, KeyRange, Ttl};
-use tests::{Cluster, Golden, GoldenValue, Load, Options, eventually};
+use tests::{Cluster, Golden, GoldenFeed, GoldenValue, Load, Options, eventually};
+use tokio::time::timeout;
 use types::ClusterVersion;
 
 use super::{TIMEOUT, finalize_with_kills};
@@ -32,6 +33,27 @@ async fn the_raw_keys_of_format_3_open_whole_and_their_backups_are_restored() ->
     open_and_use("format-3-raw").await
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_raw_keys_of_format_4_open_whole_and_their_backups_are_restored() -> Result<()> {
+    open_and_use("format-4-raw").await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn format_4_applies_the_rest_of_its_logs_and_its_watches_resume() -> Result<()> {
+    for keys in [KeyMode::Raw, KeyMode::Txn, KeyMode::Keyspaces] {
+        let name = Golden::name(ClusterVersion(4), keys);
+        let counts = Golden::unapplied_counts(&name)?;
+        ensure!(counts.iter().all(|count| *count > 0), "{name} has {counts:?} unapplied entries");
+        // At the present time the stores would trim the journals.
+        let (golden, machines) = Golden::unpack_in_its_time(&name)?;
+        machines.cluster.whole(3).await?;
+        let (client, feed) = (machines.cluster.client().await?, golden.feed.context("a feed")?);
+        let read = timeout(TIMEOUT, GoldenFeed::read(&client, &feed.cursor, feed.last_ts)).await??;
+        ensure!(!feed.changes.is_empty() && read == feed, "the changes of {name} differ");
+    }
+    Ok(())
+}
+
 #[test]
 fn each_format_that_a_later_one_follows_has_an_archive_for_each_form_of_keys() {
     for format in (2..ClusterVersion::LATEST.0).map(ClusterVersion) {
@@ -45,7 +67,8 @@ fn each_format_that_a_later_one_follows_has_an_archive_for_each_form_of_keys() {
 pub(super) fn repositories(cluster: &Cluster, golden: &Golden) -> Vec<String> {
     let plain = golden.last_backup.is_some().then(|| Golden::repository(cluster));
     let encrypted = golden.has_encrypted_backup.then(|| Golden::encrypted_repository(cluster));
-    plain.into_iter().chain(encrypted).collect()
+    let continuous = golden.feed.as_ref().map(|_| Golden::continuous_repository(cluster) + " --at latest");
+    [plain, encrypted, continuous].into_iter().flatten().collect()
 }
 
 /// Returns a new cluster with the keys of a repository's backup.

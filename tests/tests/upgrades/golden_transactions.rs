@@ -32,6 +32,16 @@ async fn the_keyspaces_of_format_3_open_whole_and_their_backups_are_restored() -
     open_and_use("format-3-keyspaces").await
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_transactions_of_format_4_open_whole_and_their_backups_are_restored() -> Result<()> {
+    open_and_use("format-4-txn").await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_keyspaces_of_format_4_open_whole_and_their_backups_are_restored() -> Result<()> {
+    open_and_use("format-4-keyspaces").await
+}
+
 async fn open_and_use(name: &str) -> Result<()> {
     let (golden, mut machines) = Golden::unpack_in_its_time(name)?;
     let cluster = &mut machines.cluster;
