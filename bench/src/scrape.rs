@@ -30,7 +30,7 @@ pub(crate) const PENDING_COMPACTION_BYTES: &str = "pending_compaction_bytes";
 pub(crate) const STARTED: &str = "started";
 
 /// The counters of Sheaf that a report contains, each with its key in the report.
-pub(crate) const REPORTED: [(&str, &str); 16] = [
+pub(crate) const REPORTED: [(&str, &str); 17] = [
     ("fsyncs", names::LOG_FSYNCS),
     ("log_batches", names::LOG_BATCHES),
     ("log_entries", names::LOG_ENTRIES),
@@ -40,6 +40,7 @@ pub(crate) const REPORTED: [(&str, &str); 16] = [
     ("apply_batches", names::APPLY_BATCHES),
     ("apply_requests", names::APPLY_REQUESTS),
     ("lease_reads", names::READ_LEASE),
+    ("confirmed_reads", names::READ_CONFIRMED),
     ("index_reads", names::READ_INDEX),
     ("session_reads", names::READ_APPLIED),
     ("frames_sent", names::TRANSPORT_FRAMES_SENT),

@@ -141,11 +141,11 @@ impl Report {
 
     fn read_lines(&self) -> Vec<String> {
         let line = |(address, counters): (&String, &crate::costs::Counters)| {
-            let counts = ["lease_reads", "index_reads", "session_reads"]
+            let counts = ["confirmed_reads", "lease_reads", "index_reads", "session_reads"]
                 .map(|key| counters.get(key).map_or(0, |it| whole(*it)));
-            let [lease, index, session] = counts.map(count);
-            (counts != [0; 3]).then(|| {
-                format!("{address}: {lease} under a lease, {index} by read index, {session} with a token")
+            let [confirmed, lease, index, session] = counts.map(count);
+            (counts != [0; 4]).then(|| {
+                format!("{address}: {confirmed} confirmed, {lease} under a lease, {index} by read index, {session} with a token")
             })
         };
         self.servers.stores.iter().filter_map(line).collect()

@@ -224,7 +224,7 @@ fn draw_config(rng: &mut Rng) -> store::Config {
         // The limit ranges from one that a few writes fill to one that is never reached.
         memory_limit_bytes: rng.pick(&[4 << 10, 8 << 10, 64 << 10, 64 << 20]),
         // A machine whose clocks both stand still cannot serve reads under a lease.
-        has_lease_reads: !rng.happens(200),
+        has_lease_reads: rng.happens(200),
         // In some runs the stores split regions by themselves, and in a few of these down to the last key.
         region_split_bytes: if rng.happens(300) { rng.between(40, 1 << 10) } else { 0 },
         ..store::Config::default()

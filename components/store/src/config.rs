@@ -23,7 +23,7 @@ pub struct Config {
     /// Time between two heartbeats of a leader, or of a store. 10 ms to 200 ms (half of a lease),
     /// and at most a third of the election timeout.
     pub heartbeat_interval: Duration,
-    /// True if reads are answered under a lease; if not, each asks a quorum.
+    /// True if reads trust a lease, and so this machine's clocks. If not, a quorum confirms them.
     pub has_lease_reads: bool,
     /// A region without a request for this long goes to sleep. 10 ms or more.
     pub sleep_after: Duration,
@@ -58,7 +58,7 @@ impl Default for Config {
             disk_reader_count: 2,
             election_timeout: Duration::from_millis(600),
             heartbeat_interval: Duration::from_millis(100),
-            has_lease_reads: true,
+            has_lease_reads: false,
             sleep_after: Duration::from_secs(3),
             flush_bytes: 48 << 20,
             log_kept_entries: 1_024,

@@ -107,11 +107,11 @@ pub use ledger::{Account, Ledger, Reservation};
 pub use load::{LoadMeter, RegionLoad};
 pub use mail::Unreachable;
 pub use message::{
-    BarrierId, BarrierMessage, BarrierRequest, BarrierResponse, DeadKind, DeadRows, Follower, Lane,
-    LinkReport, MembershipMessage, PlacementMessage, Probe, RaftEnvelope, ReleaseStep, Section, SleepDigest,
-    SleepMessage, SleepOffer, Sleeper, SleeperList, SnapshotAck, SnapshotChunk, SnapshotHeader,
-    SnapshotMessage, SnapshotStatus, StoreHeartbeat, StoreMessage, SupportEpoch, SupportMessage,
-    SupportRequest, SyncMark,
+    BarrierId, BarrierMessage, BarrierRequest, BarrierResponse, Confirmation, DeadKind, DeadRows, Follower,
+    Lane, LinkReport, MembershipMessage, PlacementMessage, Probe, Question, RaftEnvelope, ReleaseStep,
+    Section, SleepDigest, SleepMessage, SleepOffer, Sleeper, SleeperList, SnapshotAck, SnapshotChunk,
+    SnapshotHeader, SnapshotMessage, SnapshotStatus, StoreHeartbeat, StoreMessage, SupportEpoch,
+    SupportMessage, SupportRequest, SyncMark,
 };
 pub use open::Ports;
 pub use past::scan as past_scan;

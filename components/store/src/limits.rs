@@ -81,6 +81,15 @@ pub(crate) const COMMIT_OVERDUE_AFTER: Duration = LANE_STUCK_AFTER;
 /// by then, and has committed or replaced the write. Clients wait at least two seconds for an answer.
 pub(crate) const SETTLE_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// The time for which a read waits for the stores' confirmation, before it uses a read index. No support lasts over a longer round trip.
+pub(crate) const CONFIRMATION_WAIT_MAX: Duration = raft::PROMISE;
+
+/// The interval at which a worker with open questions looks for a late store, and asks another one in its place.
+pub(crate) const CONFIRMATION_CHECK_INTERVAL: Duration = Duration::from_millis(10);
+
+/// The time after which a supporter is asked in any case: the last question may be lost, or the store may have become the quickest.
+pub(crate) const CONFIRMATION_REPEAT_AFTER: Duration = Duration::from_millis(100);
+
 /// The answer to a read index that no quorum confirms in this time is `ReadIndexNotReady`.
 pub(crate) const READ_INDEX_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -510,7 +519,7 @@ pub(crate) const TOKEN_LOOK_INTERVAL: Duration = Duration::from_millis(25);
 /// a slow disk, and leaves the client time to ask the leader.
 pub(crate) const BARRIER_WAIT_MAX: Duration = Duration::from_secs(1);
 
-/// Reads that may wait for the read index of one region, for one entry, or for the barriers of one read worker.
+/// Reads that may wait for the read index of one region, for one entry, or for the barriers or confirmations of one read worker.
 pub(crate) const WAITING_READS_MAX: usize = 65_536;
 
 /// Reads that a worker begins in one round: a few milliseconds, if they are single gets.

@@ -4,7 +4,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     sync::{
         Arc,
-        atomic::{AtomicBool, AtomicU64},
+        atomic::{AtomicBool, AtomicU64, AtomicUsize},
     },
 };
 
@@ -140,6 +140,7 @@ fn share(
         apply: (0..config.apply_worker_count).map(|_| Mailbox::new(id(), Arc::clone(scheduler))).collect(),
         read: (0..config.read_worker_count).map(|_| Mailbox::new(id(), Arc::clone(scheduler))).collect(),
         is_read_overloaded: (0..config.read_worker_count).map(|_| AtomicBool::new(false)).collect(),
+        unconfirmed_counts: (0..config.read_worker_count).map(|_| AtomicUsize::new(0)).collect(),
         log_writer: Mailbox::new(id(), Arc::clone(scheduler)),
         snapshot: Mailbox::new(id(), Arc::clone(scheduler)),
         liveness: Mailbox::new(id(), Arc::clone(scheduler)),
@@ -154,7 +155,7 @@ fn share(
         ),
     });
     let ledger = Ledger::new(config.memory_limit_bytes);
-    let health = Arc::new(OwnHealth::new(ports.clock.now(), config.has_lease_reads));
+    let health = Arc::new(OwnHealth::new(ports.clock.now()));
     let background = Arc::new(Background::new(Arc::clone(&ports.clock), config.raft_worker_count));
     ports.kv.set_pace(Arc::<Background>::clone(&background));
     let shared = Shared {
@@ -323,7 +324,8 @@ fn make_actors(
     actors.push(Box::new(Actor::new("collector", Arc::clone(&router.collector), collector)));
     let scrubber = Scrubber::new(shared);
     actors.push(Box::new(Actor::new("scrubber", Arc::clone(&router.scrubber), scrubber)));
-    actors.push(Box::new(Actor::new("journal", Arc::clone(&router.journal), JournalWorker::new(shared))));
+    let journal = JournalWorker::new(shared, Arc::clone(transport));
+    actors.push(Box::new(Actor::new("journal", Arc::clone(&router.journal), journal)));
     for (at, mailbox) in router.disk_readers.mailboxes.iter().enumerate() {
         let reader = DiskReader::new(shared, at);
         actors.push(Box::new(Actor::new(format!("disk-read-{at}"), Arc::clone(mailbox), reader)));

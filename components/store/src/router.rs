@@ -3,7 +3,7 @@
 
 use std::sync::{
     Arc,
-    atomic::{AtomicBool, AtomicU64},
+    atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering},
 };
 
 use actor::Mailbox;
@@ -27,6 +27,8 @@ pub(crate) struct Router {
     pub(crate) read: Vec<Arc<Mailbox<ReadMail>>>,
     /// True for a read worker with more reads than it can answer in time: new ones are refused at once.
     pub(crate) is_read_overloaded: Vec<AtomicBool>,
+    /// The work that a confirmation can give each read worker, as a number of gets.
+    pub(crate) unconfirmed_counts: Vec<AtomicUsize>,
     pub(crate) disk_readers: DiskReaders,
     pub(crate) log_writer: Arc<Mailbox<LogTask>>,
     pub(crate) snapshot: Arc<Mailbox<SnapshotMail>>,
@@ -110,6 +112,11 @@ impl Router {
         }
     }
 
+    /// Returns the name of the journal worker in its questions. Those of the read workers are their places.
+    pub(crate) fn journal_asker(&self) -> usize {
+        self.read.len()
+    }
+
     pub(crate) fn send_support(&self, from: StoreId, message: SupportMessage) {
         match message {
             SupportMessage::Answer { request, epoch, held_micros } => {
@@ -120,6 +127,16 @@ impl Router {
                     self.raft[at].send(RaftMail::Release(from, step, followers));
                 }
             }
+            SupportMessage::Question(question) => {
+                self.liveness.send_or_run(1, LivenessMail::Question { from, question })
+            }
+            SupportMessage::Confirmation(answer) => match usize::try_from(answer.question.asker) {
+                Ok(at) if at < self.journal_asker() => {
+                    let item_count = self.unconfirmed_counts[at].load(Ordering::Relaxed);
+                    self.read[at].send_or_run(item_count, ReadMail::Confirmation(from, answer));
+                }
+                _ => self.journal.send(JournalMail::Confirmation(from, answer)),
+            },
         }
     }
 

@@ -70,6 +70,8 @@ metrics! {
 
     READ_BATCHES = "sheaf_read_batches_total", Counter, [], "Rounds of the read workers.";
     READ_LEASE = "sheaf_read_lease_total", Counter, [], "Reads answered under a lease.";
+    READ_CONFIRMED = "sheaf_read_confirmed_total", Counter, [], "Reads answered after the stores of a majority confirmed their support for the leader.";
+    READ_QUESTIONS = "sheaf_read_questions_total", Counter, [], "Requests for such a confirmation that this store has sent. Each serves the waiting reads of all regions.";
     READ_INDEX = "sheaf_read_index_total", Counter, [], "Reads answered after a majority confirmed the read index.";
     READ_FOLLOWER = "sheaf_read_follower_total", Counter, [], "Transactional reads that a follower answered, after a read barrier at its leader.";
     READ_BARRIERS = "sheaf_read_barriers_total", Counter, [], "Read barriers that a leader confirmed. Each covers one or more transactional reads of a follower.";

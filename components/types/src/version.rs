@@ -107,6 +107,8 @@ pub enum Feature {
     QuietHeartbeats,
     /// Feeds and the setting `change_life`, the journals of regions, and the changes in a repository of backups.
     Feeds,
+    /// The questions by which stores confirm their support for waiting reads.
+    Confirmations,
 }
 
 impl Feature {
@@ -160,6 +162,7 @@ impl Feature {
             | Feature::QuietHeartbeats
             | Feature::Feeds
             | Feature::DisputeRows => ClusterVersion(4),
+            Feature::Confirmations => ClusterVersion(5),
         }
     }
 }

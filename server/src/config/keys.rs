@@ -203,9 +203,9 @@ pub(crate) const KEYS: &[Key] = &[
     },
     Key {
         name: "lease_reads",
-        default: "true",
+        default: "false",
         range: "true or false",
-        doc: "Leaders answer reads under a lease. If false, each read asks a majority and does not depend on the machine's clocks.",
+        doc: "Leaders answer reads under a lease, which saves a round trip between stores. Set it only on machines that are never paused or migrated with their clocks stopped.",
         set: |settings, text| boolean(text).map(|has_leases| settings.store.has_lease_reads = has_leases),
     },
     Key {

@@ -364,9 +364,9 @@ mod tests {
     fn spellings_of_one_configuration_give_the_same_settings() {
         let meaning = |text: &str| Settings { given: Given::new(), ..load(text).expect("it is well formed") };
         let plain = "join = 'a:1,b:2'\nmemory_limit = '1536MiB'\nflush_size = '1000000000B'\ndrain_timeout = '90s'\n\
-                     lease_reads = false\nlog_format = 'json'\nlabels = 'rack=7,zone=a'";
+                     lease_reads = true\nlog_format = 'json'\nlabels = 'rack=7,zone=a'";
         let other = "\u{feff}join = 'http://a:1/ b:2,'\r\nmemory_limit = '1.5 gi'\nflush_size = 1e9\n\
-                     drain_timeout = '1min 30s'\nlease_reads = 'Off'\nlog_format = 'JSON'\n";
+                     drain_timeout = '1min 30s'\nlease_reads = 'On'\nlog_format = 'JSON'\n";
         for labels in [
             "labels = { zone = 'a', rack = 7 }",
             "[labels]\nzone = 'a'\nrack = '7'",

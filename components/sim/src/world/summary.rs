@@ -118,7 +118,9 @@ pub(super) fn region_item_count(message: &StoreMessage) -> usize {
         StoreMessage::Sleep(SleepMessage::Wake(sleepers) | SleepMessage::NotLed(sleepers)) => sleepers.len(),
         StoreMessage::Sleep(SleepMessage::Sleepers(list)) => list.sleepers.len(),
         StoreMessage::Sleep(SleepMessage::Digest(_) | SleepMessage::Compare)
-        | StoreMessage::Support(SupportMessage::Answer { .. })
+        | StoreMessage::Support(
+            SupportMessage::Answer { .. } | SupportMessage::Question(_) | SupportMessage::Confirmation(_),
+        )
         | StoreMessage::Heartbeat(_)
         | StoreMessage::Probe(_)
         | StoreMessage::Placement(_) => 0,

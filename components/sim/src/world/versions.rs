@@ -9,7 +9,7 @@ use std::sync::{
 
 use engine::{KvEngine, LogEngine};
 use raft::MessageBody;
-use store::StoreMessage;
+use store::{StoreMessage, SupportMessage};
 use types::{ClusterVersion, Feature, Index};
 
 use super::{HostId, World};
@@ -89,6 +89,9 @@ impl World {
             }
             if matches!(message, StoreMessage::Barrier(_)) {
                 self.highest_sent = self.highest_sent.max(Some((Feature::FollowerReads.since(), from)));
+            }
+            if matches!(message, StoreMessage::Support(SupportMessage::Question(_))) {
+                self.highest_sent = self.highest_sent.max(Some((Feature::Confirmations.since(), from)));
             }
             // Decoding is slow, and shows nothing new once the highest version is in use.
             if self.highest_sent.is_none_or(|(version, _)| version < ClusterVersion::LATEST)

@@ -116,8 +116,7 @@ fn check_expiry(
 #[test]
 fn a_leader_stands_still_with_both_clocks() -> Result<(), Violation> {
     for seed in SEEDS {
-        let config = store::Config { has_lease_reads: false, ..store::Config::default() };
-        let mut scene = begin_in(machines(seed, HOST_COUNT, config), seed, 1)?;
+        let mut scene = begin(seed)?;
         let host = leader(&scene, RegionId::FIRST).expect("the region is led");
         write_while_it_stands_still(&mut scene, host)?;
         set_cut_off(&mut scene, host, true);
@@ -128,11 +127,12 @@ fn a_leader_stands_still_with_both_clocks() -> Result<(), Violation> {
 }
 
 /// The old leader cannot know of the pause until it hears another store. If it hears none, it may answer stale reads for
-/// the rest of its lease. So machines that can stand still need `lease_reads = false`.
+/// the rest of its lease. So `lease_reads` is only for machines that never stand still.
 #[test]
 fn a_lease_that_stood_still_ends_with_the_next_heartbeat_or_with_its_time() -> Result<(), Violation> {
     for (seed, is_cut_off) in SEEDS.flat_map(|seed| [(seed, false), (seed, true)]) {
-        let mut scene = begin(seed)?;
+        let config = store::Config { has_lease_reads: true, ..store::Config::default() };
+        let mut scene = begin_in(machines(seed, HOST_COUNT, config), seed, 1)?;
         scene.clients.stop();
         // The lease of the placement group has the same gap, and the operator would notice it in its timestamps.
         while leader(&scene, RegionId::FIRST) == leader(&scene, RegionId::PLACEMENT) {

@@ -9,7 +9,7 @@ fn consumers_get_every_change_or_fall_behind_and_backups_roll_forward() -> Resul
     let mut counts = Vec::new();
     for seed in script::by_tier(1..5, 1..41) {
         let mut world =
-            machines(seed, HOST_COUNT, store::Config { has_lease_reads: seed % 4 != 0, ..short_logs() });
+            machines(seed, HOST_COUNT, store::Config { has_lease_reads: seed % 4 == 0, ..short_logs() });
         world.stall_engine_calls();
         let workload = Workload { client_count: 3, key_count: 8, think_time_max: Duration::from_millis(200) };
         let mut scene = scene_of(world, seed, workload, 4);

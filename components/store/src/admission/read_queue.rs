@@ -76,7 +76,7 @@ impl ReadQueue {
         self.policy.judge_overload(now, self.others.waiting()) == Overload::FULL
     }
 
-    pub(crate) fn push_confirmed(&mut self, reads: Vec<ConfirmedRead>) {
+    pub(crate) fn push_confirmed(&mut self, reads: impl IntoIterator<Item = ConfirmedRead>) {
         self.confirmed.extend(reads);
     }
 

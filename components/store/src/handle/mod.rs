@@ -18,10 +18,7 @@ use actor::Now;
 use bytes::Bytes;
 use engine::StoreIdent;
 use raft::MessageBody;
-use types::{
-    ClusterVersion, Entry, EntryKind, Outcome, Query, Region, RegionId, RegionSize, SizeEffect, StoreId,
-    txn::TxnQuery,
-};
+use types::{ClusterVersion, Entry, EntryKind, Outcome, Region, RegionId, RegionSize, SizeEffect, StoreId};
 
 use crate::{
     admission::{
@@ -42,7 +39,7 @@ use crate::{
         Proposal, ReadRequest, RequestContext, Responder,
         admin::{AdminRequest, Compaction, SplitKeys},
         check::{check_peer, no_peer},
-        read::ReadMail,
+        read::{ReadMail, is_of_one_key},
     },
     router::Router,
     shared::Shared,
@@ -138,7 +135,7 @@ impl Store {
         (overloaded.map(|proposal| proposal.responder).collect(), proposals)
     }
 
-    /// Answers reads, linearizably: under the lease where it holds, else by read index.
+    /// Answers reads, linearizably.
     pub fn read(&self, reads: Vec<ReadRequest>) {
         let mut reads: Vec<_> = reads.into_iter().filter_map(|read| self.admit_txn_read(read)).collect();
         let router = &self.inner.router;
@@ -486,11 +483,6 @@ impl Store {
             self.inner.router.upkeep.send(UpkeepMail::RaiseVersion(version));
         }
     }
-}
-
-fn is_of_one_key(query: &Query) -> bool {
-    matches!(query, Query::Get { .. })
-        || matches!(query.txn(), Some(TxnQuery::Get { keys, .. }) if keys.len() == 1)
 }
 
 /// Checks that this store will be able to apply an entry. (Raft itself decodes configurations.)

@@ -4,7 +4,7 @@
 //! and timers for every region, even an idle one. So a store promises *support* to another store for a short time, and renews
 //! it with each store heartbeat. An unbroken stretch of support is an *epoch*. A follower *fortifies* its leader by promising
 //! not to vote until that epoch ends. A leader that a quorum has fortified has a lease for as long as their stores support
-//! its own, and needs no heartbeats.
+//! its own, and needs no heartbeats. Reads trust that lease only with `lease_reads`; by default they ask whether the epochs last.
 //!
 //! | file | actor | job |
 //! | --- | --- | --- |
@@ -12,6 +12,7 @@
 //! | `exchange.rs` | liveness | asks for support in store heartbeats, and answers |
 //! | `clock.rs` | liveness, raft worker | lets a read notice that the monotonic clock has stood still |
 //! | `view.rs` | liveness writes, read workers read | the support that this store has, and the leases that follow |
+//! | `confirm.rs` | read workers, journal worker | proves leadership without a clock, by one question for all regions |
 //! | `fortify.rs`, `state.rs` | raft worker | lets followers fortify their leaders in an epoch |
 //! | `release.rs` | raft worker | frees the followers of a leader that has stepped down or ended |
 //! | `comparison.rs` | raft worker | finds followers that no release has reached |
@@ -28,6 +29,7 @@
 mod campaigns;
 mod clock;
 mod comparison;
+mod confirm;
 mod exchange;
 mod fortify;
 mod given;
@@ -49,6 +51,7 @@ use self::{campaigns::Campaigns, idle::AwakePeers, release::Releases, throttle::
 pub(crate) use self::{
     clock::LeaseClock,
     comparison::{DigestChanges, list_sleepers},
+    confirm::Confirmations,
     exchange::SupportExchange,
     given::GivenSupport,
     idle::IdleState,

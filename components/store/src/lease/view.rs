@@ -28,6 +28,13 @@ pub(crate) struct Supporters {
     pub(crate) epochs: Box<[(StoreId, SupportEpoch)]>,
 }
 
+impl Supporters {
+    /// Returns whether this store is a quorum by itself.
+    pub(crate) fn need_only(&self, store: StoreId) -> bool {
+        self.needed_count == 1 && self.epochs.iter().any(|(id, _)| *id == store)
+    }
+}
+
 /// The last answer of each store to this one's requests for support, the newest first.
 #[derive(Debug, Default)]
 pub(crate) struct ReceivedSupport(RwLock<Vec<Answer>>);

@@ -3,7 +3,7 @@
 use engine::{FileReader, KvSnapshot, LifecycleRecord};
 use kv::{keys::EngineRange, rows::Walk};
 use types::{
-    ClusterVersion, Digest, Instant, KeyRange, RegionId,
+    ClusterVersion, Digest, Instant, KeyRange, RegionId, StoreId,
     feed::{JournalAnswer, JournalCall},
 };
 use xxhash_rust::xxh3::Xxh3;
@@ -12,6 +12,7 @@ use super::operation::RemovedPeer;
 use crate::{
     error::Result,
     ledger::Reservation,
+    message::Confirmation,
     message::DeadRows,
     request::{
         Responder,
@@ -73,6 +74,7 @@ pub(crate) enum JournalMail {
     /// Placement has answered the question for a timestamp.
     Timestamp(Option<u64>),
     Call(Box<JournalRequest>),
+    Confirmation(StoreId, Confirmation),
 }
 
 pub(crate) struct JournalRequest {

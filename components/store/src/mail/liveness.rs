@@ -5,7 +5,7 @@ use types::StoreId;
 use crate::{
     disk::space::Space,
     health::state::fitness::LeaderPreference,
-    message::{Probe, SleepDigest, StoreHeartbeat, SupportEpoch, SupportRequest},
+    message::{Probe, Question, SleepDigest, StoreHeartbeat, SupportEpoch, SupportRequest},
 };
 
 /// Mail of the liveness worker.
@@ -14,6 +14,8 @@ pub(crate) enum LivenessMail {
     Heartbeat { from: StoreId, heartbeat: StoreHeartbeat },
     /// Another store's answer to a request for support.
     Support { from: StoreId, request: SupportRequest, epoch: Option<SupportEpoch>, held_micros: u32 },
+    /// Another store asks whether its support lasts.
+    Question { from: StoreId, question: Question },
     /// From another store, behind its other messages of that lane.
     Probe { from: StoreId, probe: Probe },
     /// The transport could not deliver.

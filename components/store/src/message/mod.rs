@@ -20,7 +20,7 @@ pub use self::{
     link::{Lane, LinkReport, Probe},
     sleep::{Section, SleepDigest, SleepMessage, SleepOffer, Sleeper, SleeperList},
     snapshot::{SnapshotAck, SnapshotChunk, SnapshotHeader, SnapshotMessage, SnapshotStatus},
-    support::{Follower, ReleaseStep, SupportEpoch, SupportMessage, SupportRequest},
+    support::{Confirmation, Follower, Question, ReleaseStep, SupportEpoch, SupportMessage, SupportRequest},
 };
 
 /// A message from one store to another.

@@ -17,13 +17,37 @@ pub struct SupportRequest {
     pub sent_at: Instant,
 }
 
+/// A worker's question for the epoch in which another store supports this one now.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Question {
+    /// A random number of the sender's run, because an answer may arrive after a restart.
+    pub run: u64,
+    /// The worker that gets the answer.
+    pub asker: u64,
+    /// Counts that worker's questions.
+    pub number: u64,
+}
+
+/// The answer to a [`Question`]. Without an epoch, the sender gives no support.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Confirmation {
+    pub question: Question,
+    pub epoch: Option<SupportEpoch>,
+}
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SupportMessage {
     /// The answer to a store heartbeat. Without an epoch, the sender gives no support. It has waited for `held_micros`,
     /// to leave with a heartbeat.
-    Answer { request: SupportRequest, epoch: Option<SupportEpoch>, held_micros: u32 },
+    Answer {
+        request: SupportRequest,
+        epoch: Option<SupportEpoch>,
+        held_micros: u32,
+    },
     /// One step of the release of these followers.
     Release(ReleaseStep, Vec<Follower>),
+    Question(Question),
+    Confirmation(Confirmation),
 }
 
 /// The steps by which a follower stops fortifying a leader whose store lives.

@@ -16,13 +16,13 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use types::{Epoch, Index, Instant, RegionId, StoreId, txn::TxnQuery};
+use types::{Epoch, Instant, RegionId, StoreId, txn::TxnQuery};
 
-use super::{Parts, Route, check_sound};
+use super::{Parts, Route, await_index, check_sound};
 use crate::{
     error::{Error, Result},
     limits::{BARRIER_WAIT_MAX, WAITING_READS_MAX},
-    mail::{ApplyMail, RaftMail},
+    mail::RaftMail,
     message::{BarrierId, BarrierMessage, BarrierRequest, BarrierResponse, Lane, StoreMessage},
     outbox::Outbox,
     ports::Transport,
@@ -120,7 +120,9 @@ impl Barriers {
             redirect(response.id.region_id, reads, parts);
             return Vec::new();
         };
-        await_index(response.id.region_id, index, reads, parts)
+        let confirm =
+            |PendingRead { request, arrived }| ConfirmedRead { request, arrived, proof: ReadProof::Barrier };
+        await_index(response.id.region_id, index, reads.into_iter().map(confirm), parts).collect()
     }
 
     /// Treats the barriers that have timed out as refused.
@@ -135,24 +137,6 @@ impl Barriers {
     pub(super) fn deadline(&self) -> Option<Instant> {
         self.sent.first_key_value().map(|(_, (deadline, _))| *deadline)
     }
-}
-
-/// Returns the reads if the region has applied `index`. Otherwise they wait at its applier.
-fn await_index(
-    region_id: RegionId,
-    index: Index,
-    reads: Vec<PendingRead>,
-    parts: &Parts,
-) -> Vec<ConfirmedRead> {
-    let confirm =
-        |PendingRead { request, arrived }| ConfirmedRead { request, arrived, proof: ReadProof::Barrier };
-    let reads = reads.into_iter().map(confirm);
-    if parts.views.find(region_id).is_some_and(|view| view.read(|state| state.applied.index >= index)) {
-        return reads.collect();
-    }
-    let mail = reads.map(|read| ApplyMail::Await { region_id, index, read: Box::new(read) });
-    parts.router.apply[parts.router.apply_at(region_id)].send_all(mail);
-    Vec::new()
 }
 
 /// Sends the clients to the leader, which can tell them the reason, and lets the peer check that it still has that leader.

@@ -1,6 +1,10 @@
 //! The read worker answers linearizable reads, so that the raft workers do not have to.
 //!
-//! A read under the lease first waits until the commit index of its arrival is applied. Then the worker takes an engine
+//! By default a read notes its leader's commit index and supporters, and waits until a quorum of these has confirmed its support
+//! ([`crate::lease::Confirmations`]). That index then has every write that was acknowledged before the read began. A leader that
+//! no quorum fortifies uses Raft's read index.
+//!
+//! With `lease_reads`, a read under the lease first waits until the commit index of its arrival is applied. Then the worker takes an engine
 //! snapshot, and only then reads the clock and checks that the lease still holds. So no other leader can have
 //! acknowledged a write before this read began that the snapshot does not have.
 //!
@@ -28,6 +32,7 @@ mod follower;
 mod long;
 mod replica;
 mod round_snapshot;
+mod unconfirmed;
 
 use std::sync::{Arc, atomic::Ordering};
 
@@ -39,7 +44,7 @@ use kv::{
 };
 use metrics::{Counter, counter};
 use telemetry::names;
-use types::{Answer, Feature, Index, Instant, Region, Token, txn::TxnAnswer};
+use types::{Answer, Feature, Index, Instant, Region, RegionId, Token, txn::TxnAnswer};
 
 pub(crate) use self::long::DiskReader;
 use self::{
@@ -47,6 +52,7 @@ use self::{
     follower::{Barriers, Target, find_follower_route},
     replica::find_own_route,
     round_snapshot::RoundSnapshot,
+    unconfirmed::Unconfirmed,
 };
 use crate::{
     admission::{
@@ -55,11 +61,12 @@ use crate::{
         waiting::{drop_request, is_awaited},
     },
     background::Background,
+    config::Config,
     damage::Damage,
     disk::version::ActiveVersion,
     error::{Error, Result},
     health::state::own::{OwnHealth, wall_lead_ms},
-    lease::view::LeaseView,
+    lease::view::{LeaseView, Supporters},
     ledger::{Account, Ledger},
     limits::{
         LEASE_WALL_GAIN_MAX_MS, LONG_READ_TIME_MAX, READ_SLICE_BYTES, READS_PER_ROUND_MAX, SHORT_READ_BYTES,
@@ -81,6 +88,7 @@ use crate::{
 parts! {
     background: Background,
     clock: dyn Clock,
+    config: Config,
     damage: Damage,
     health: OwnHealth,
     kv: dyn KvEngine,
@@ -98,6 +106,7 @@ pub(crate) struct ReadWorker {
     ident: StoreIdent,
     queue: ReadQueue,
     barriers: Barriers,
+    unconfirmed: Unconfirmed,
     /// Reads of the round whose data is applied. They share one engine snapshot.
     ready: Vec<Ready>,
     /// Reads of the round that go to disk readers.
@@ -111,6 +120,7 @@ struct Counters {
     hits: Counter,
     misses: Counter,
     lease: Counter,
+    support: Counter,
     read_index: Counter,
     applied: Counter,
     follower: Counter,
@@ -132,6 +142,8 @@ enum Route {
     Now(ReadProof),
     /// The read waits until the region has applied this index.
     Behind(Index, ReadProof),
+    /// These stores have to confirm their support. The index, if any, is committed and not applied yet.
+    Confirm(Arc<Supporters>, Option<Index>),
     /// A quorum has to confirm the read.
     ReadIndex,
     /// The leader has to confirm a barrier for the read's timestamp.
@@ -147,6 +159,9 @@ impl Worker for ReadWorker {
             match mail {
                 ReadMail::Read { reads, arrived } => self.queue.push(reads, arrived),
                 ReadMail::Applied(reads) => self.queue.push_confirmed(reads),
+                ReadMail::Confirmation(from, answer) => {
+                    self.unconfirmed.on_answer(now.monotonic, from, answer)
+                }
                 ReadMail::AnswerBarrier(to, response) => self.barriers.answer(to, response),
                 ReadMail::BarriersAnswered(responses) => {
                     for response in responses {
@@ -157,8 +172,10 @@ impl Worker for ReadWorker {
         }
         self.queue.expire(now.monotonic);
         self.barriers.expire(now.monotonic, &self.parts);
-        // 2. Route reads: under the lease, behind an index, through a quorum, or through a barrier at the leader.
+        self.unconfirmed.settle(now.monotonic, &mut self.queue, &self.parts);
+        // 2. Route reads: through a confirmation, under the lease, behind an index, by read index, or through a barrier at the leader.
         self.take_batch(now);
+        self.unconfirmed.ask(now.monotonic, &self.parts.router.unconfirmed_counts[self.at]);
         self.barriers.send(now.monotonic);
         let is_overloaded = self.queue.judge_overload(now.monotonic);
         self.parts.router.is_read_overloaded[self.at].store(is_overloaded, Ordering::Relaxed);
@@ -173,7 +190,8 @@ impl Worker for ReadWorker {
     }
 
     fn deadline(&self) -> Option<Instant> {
-        if self.queue.is_empty() { self.barriers.deadline() } else { Some(Instant::ZERO) }
+        let queued = (!self.queue.is_empty()).then_some(Instant::ZERO);
+        [queued, self.barriers.deadline(), self.unconfirmed.deadline()].into_iter().flatten().min()
     }
 }
 
@@ -184,6 +202,7 @@ impl ReadWorker {
             hits: counter!(names::READ_CACHE_HITS),
             misses: counter!(names::READ_CACHE_MISSES),
             lease: counter!(names::READ_LEASE),
+            support: counter!(names::READ_CONFIRMED),
             read_index: counter!(names::READ_INDEX),
             applied: counter!(names::READ_APPLIED),
             follower: counter!(names::READ_FOLLOWER),
@@ -194,6 +213,7 @@ impl ReadWorker {
             parts: Parts::of(shared),
             ident: shared.ident,
             queue,
+            unconfirmed: Unconfirmed::new(at, shared, Arc::clone(&transport)),
             barriers: Barriers::new(shared.run(), transport),
             ready: Vec::new(),
             long,
@@ -243,10 +263,7 @@ impl ReadWorker {
                     self.begin(now.monotonic, ready, region, token, &round, &mut slice_bytes);
                 }
                 // The lease has ended meanwhile.
-                Ok(None) => self.request_read_index(PendingRead {
-                    request: ready.read.request,
-                    arrived: ready.read.arrived,
-                }),
+                Ok(None) => request_read_index(ready.read.into(), &self.parts),
                 Err(error) => ready.read.request.responder.reply(Err(error)),
             }
         }
@@ -333,9 +350,9 @@ impl ReadWorker {
             check_peer(store_id, state.peer, &read.request.context)?;
             let route = match needs_barrier(&read.request) {
                 true => find_follower_route(state, &read.request.context)?,
-                false => find_route(state, &read.request.context, now, &self.parts.health)?,
+                false => find_route(state, &read.request.context, now, &self.parts)?,
             };
-            state.was_read |= route.needs_lease();
+            state.was_read |= route.relies_on_promises();
             state.has_replica_readers |=
                 read.request.context.replica_read.is_some() || is_barrier(&read.request.query);
             Ok(route)
@@ -357,7 +374,10 @@ impl ReadWorker {
                 let read = Box::new(ConfirmedRead { request: read.request, arrived, proof });
                 self.parts.router.send_apply(region_id, ApplyMail::Await { region_id, index, read });
             }
-            Route::ReadIndex => self.request_read_index(read),
+            Route::Confirm(supporters, index) => {
+                self.unconfirmed.push(now.monotonic, supporters, index, read)
+            }
+            Route::ReadIndex => request_read_index(read, &self.parts),
             Route::Barrier(target) => self.barriers.push(target, read),
         }
     }
@@ -365,7 +385,7 @@ impl ReadWorker {
     fn admit(&mut self, now: Now, read: ConfirmedRead) {
         if read.proof == ReadProof::Applied {
             // The region's range may have changed while the read waited.
-            return self.route(now, PendingRead { request: read.request, arrived: read.arrived });
+            return self.route(now, read.into());
         }
         if !is_awaited(&read.request.responder, read.request.context.timeout, read.arrived, now.monotonic) {
             return drop_request(read.request.responder);
@@ -397,16 +417,37 @@ impl ReadWorker {
             Err(error) => read.request.responder.reply(Err(error)),
         }
     }
+}
 
-    fn request_read_index(&self, read: PendingRead) {
-        self.parts.router.send_raft(read.request.context.region_id, RaftMail::ReadIndex(read));
+fn request_read_index(read: PendingRead, parts: &Parts) {
+    parts.router.send_raft(read.request.context.region_id, RaftMail::ReadIndex(read));
+}
+
+/// Returns the reads if the region has applied `index`. Otherwise they wait at its applier.
+fn await_index(
+    region_id: RegionId,
+    index: Index,
+    reads: impl IntoIterator<Item = ConfirmedRead>,
+    parts: &Parts,
+) -> impl Iterator<Item = ConfirmedRead> {
+    let mut reads = reads.into_iter();
+    if parts.views.find(region_id).is_none_or(|view| view.read(|state| state.applied.index < index)) {
+        let mail = reads.by_ref().map(|read| ApplyMail::Await { region_id, index, read: Box::new(read) });
+        parts.router.apply[parts.router.apply_at(region_id)].send_all(mail);
     }
+    reads
 }
 
 impl Route {
-    /// Returns whether the answer rests on the lease. Below cluster version 3 the region has to stay awake for that.
-    fn needs_lease(&self) -> bool {
-        matches!(self, Route::Now(ReadProof::Lease(_)) | Route::Behind(_, ReadProof::Lease(_)))
+    /// Returns whether the answer rests on the followers' promises. Below cluster version 3 the region has to stay awake for that.
+    fn relies_on_promises(&self) -> bool {
+        match self {
+            Route::Now(proof) | Route::Behind(_, proof) => {
+                matches!(proof, ReadProof::Lease(_) | ReadProof::Support)
+            }
+            Route::Confirm(..) => true,
+            Route::ReadIndex | Route::Barrier(_) => false,
+        }
     }
 }
 
@@ -424,7 +465,7 @@ fn check_sound(state: &ViewState) -> Result<()> {
     }
 }
 
-fn find_route(state: &ViewState, context: &RequestContext, now: Now, health: &OwnHealth) -> Result<Route> {
+fn find_route(state: &ViewState, context: &RequestContext, now: Now, parts: &Parts) -> Result<Route> {
     check_sound(state)?;
     if let Some(read) = &context.replica_read
         && let Some(route) = find_own_route(state, context, read, now.monotonic)?
@@ -441,10 +482,19 @@ fn find_route(state: &ViewState, context: &RequestContext, now: Now, health: &Ow
     if state.is_frozen() {
         return Err(Error::ReadIndexNotReady(state.region_id));
     }
-    Ok(match valid_lease(state, now, health) {
-        None => Route::ReadIndex,
-        Some(lease) if state.applied.index >= state.commit_index => Route::Now(ReadProof::Lease(lease.term)),
-        Some(lease) => Route::Behind(state.commit_index, ReadProof::Lease(lease.term)),
+    let unapplied = (state.applied.index < state.commit_index).then_some(state.commit_index);
+    let proven_by = |proof| unapplied.map_or(Route::Now(proof), |index| Route::Behind(index, proof));
+    if parts.config.has_lease_reads
+        && let Some(lease) = valid_lease(state, now, &parts.health)
+    {
+        return Ok(proven_by(ReadProof::Lease(lease.term)));
+    }
+    Ok(match state.supporters.as_ref().filter(|_| !state.is_changing()) {
+        Some(supporters) if supporters.need_only(state.peer.store_id) => proven_by(ReadProof::Support),
+        Some(supporters) if parts.version.get().has(Feature::Confirmations) => {
+            Route::Confirm(Arc::clone(supporters), unapplied)
+        }
+        Some(_) | None => Route::ReadIndex,
     })
 }
 
@@ -457,8 +507,7 @@ pub(crate) fn valid_lease(state: &ViewState, now: Now, health: &OwnHealth) -> Op
         && wall_gain_ms <= LEASE_WALL_GAIN_MAX_MS
         && health.trusts_lease(lease.until)
         && lease.term == state.term
-        && state.applied.index >= state.lease_blocked_to
-        && !state.is_installing();
+        && !state.is_changing();
     is_valid.then_some(lease)
 }
 
@@ -481,7 +530,7 @@ fn check_proof(
     let context = RequestContext { term: None, ..read.request.context };
     check_term_and_epoch(state.term, region, &context)?;
     let is_proven = match read.proof {
-        ReadProof::ReadIndex | ReadProof::Applied | ReadProof::Barrier => true,
+        ReadProof::Support | ReadProof::ReadIndex | ReadProof::Applied | ReadProof::Barrier => true,
         ReadProof::Lease(term) => valid_lease(state, now, health).is_some_and(|lease| lease.term == term),
     };
     Ok(is_proven.then(|| Arc::clone(region)))
@@ -491,6 +540,7 @@ impl Counters {
     fn of(&self, proof: ReadProof) -> &Counter {
         match proof {
             ReadProof::Lease(_) => &self.lease,
+            ReadProof::Support => &self.support,
             ReadProof::ReadIndex => &self.read_index,
             ReadProof::Applied => &self.applied,
             ReadProof::Barrier => &self.follower,
@@ -500,7 +550,7 @@ impl Counters {
 
 #[cfg(test)]
 mod tests {
-    use types::{LogPosition, PeerId, PeerIdentity, PeerRole, RegionId, StoreId, WallTime};
+    use types::{LogPosition, PeerId, PeerIdentity, PeerRole, StoreId, WallTime};
 
     use super::*;
     use types::Term;
@@ -510,7 +560,7 @@ mod tests {
     }
 
     fn trusting() -> OwnHealth {
-        OwnHealth::new(at(0, 1_000), true)
+        OwnHealth::new(at(0, 1_000))
     }
 
     fn leader() -> ViewState {
@@ -549,8 +599,6 @@ mod tests {
         let lease = LeaseView { term: Term(3), until: Instant::from_millis(401), wall_lead_ms: 1_000 };
         let state = ViewState { lease: Some(lease), ..leader() };
         assert!(valid_lease(&state, at(2, 1_002), &health).is_some());
-        let without_lease_reads = OwnHealth::new(at(0, 1_000), false);
-        assert!(valid_lease(&state, at(2, 1_002), &without_lease_reads).is_none());
     }
 
     #[test]

@@ -62,7 +62,7 @@ pub(crate) struct ViewState {
     pub(crate) lease_blocked_to: Index,
     /// The data is between two states until this index is applied: a snapshot is being put in place.
     pub(crate) installing_to: Index,
-    /// True if the region was read under the lease since its peer looked last. Such reads do not reach the raft worker,
+    /// True if the region was read without a read index since its peer looked last. Such reads do not reach the raft worker,
     /// and have to keep the region awake.
     pub(crate) was_read: bool,
     /// True if a client that also reads from followers has come since the region woke.
@@ -150,6 +150,11 @@ impl ViewState {
     /// Returns whether a merge has frozen the region: its neighbour may have its keys by now.
     pub(crate) fn is_frozen(&self) -> bool {
         self.merge_part.as_ref().is_some_and(|part| part.is_frozen())
+    }
+
+    /// Returns whether only a read index can prove a read: a committed change is not applied, or the data is between two states.
+    pub(crate) fn is_changing(&self) -> bool {
+        self.applied.index < self.lease_blocked_to || self.is_installing()
     }
 
     /// Returns whether a snapshot is being put in place.

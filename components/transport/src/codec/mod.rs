@@ -16,8 +16,8 @@ use proto::{
 use raft::MessageBody;
 use store::{
     Lane, MembershipMessage, PlacementMessage, RaftEnvelope, ReleaseStep, SleepMessage, SnapshotAck,
-    SnapshotChunk, SnapshotHeader, SnapshotMessage, SnapshotStatus, StoreHeartbeat, StoreMessage, SyncMark,
-    Unfitness,
+    SnapshotChunk, SnapshotHeader, SnapshotMessage, SnapshotStatus, StoreHeartbeat, StoreMessage,
+    SupportMessage, SyncMark, Unfitness,
 };
 use types::{Entry, Incarnation, PeerId, PeerIdentity, Region, RegionId, SplitTrace, Term, WallTime};
 use wire::store_message::Message as Body;
@@ -223,6 +223,10 @@ pub(crate) fn decode(message: wire::StoreMessage) -> Result<StoreMessage> {
         Body::BarrierResponse(response) => StoreMessage::Barrier(barrier::decode_response(response)?),
         Body::Probe(probe) => StoreMessage::Probe(link::decode_probe(probe)?),
         Body::SupportAnswer(answer) => support::decode_answer(answer)?,
+        Body::EpochQuestion(question) => {
+            StoreMessage::Support(SupportMessage::Question(support::decode_question(question)))
+        }
+        Body::EpochConfirmation(answer) => support::decode_confirmation(answer)?,
         Body::SupportQuestion(list) => support::decode_release(ReleaseStep::Asked, list)?,
         Body::SupportRelease(list) => support::decode_release(ReleaseStep::Granted, list)?,
         Body::SupportReleased(list) => support::decode_release(ReleaseStep::Acknowledged, list)?,

@@ -3,7 +3,9 @@
 use std::num::NonZeroU64;
 
 use proto::{convert::Result, raft as wire};
-use store::{Follower, ReleaseStep, StoreMessage, SupportEpoch, SupportMessage, SupportRequest};
+use store::{
+    Confirmation, Follower, Question, ReleaseStep, StoreMessage, SupportEpoch, SupportMessage, SupportRequest,
+};
 use types::{Instant, PeerId, RegionId, Term};
 use wire::store_message::Message as Body;
 
@@ -12,7 +14,7 @@ use super::{ITEM_OVERHEAD_BYTES, non_zero, required};
 /// Returns the approximate size of a message, without the bytes that every message counts.
 pub(super) fn size_of(message: &SupportMessage) -> usize {
     match message {
-        SupportMessage::Answer { .. } => 0,
+        SupportMessage::Answer { .. } | SupportMessage::Question(_) | SupportMessage::Confirmation(_) => 0,
         SupportMessage::Release(_, followers) => followers.len() * 2 * ITEM_OVERHEAD_BYTES,
     }
 }
@@ -24,6 +26,13 @@ pub(super) fn encode(message: SupportMessage) -> Body {
             epoch: encode_epoch(epoch),
             held_micros,
         }),
+        SupportMessage::Question(question) => Body::EpochQuestion(encode_question(question)),
+        SupportMessage::Confirmation(Confirmation { question, epoch }) => {
+            Body::EpochConfirmation(wire::EpochConfirmation {
+                question: Some(encode_question(question)),
+                epoch: encode_epoch(epoch),
+            })
+        }
         SupportMessage::Release(step, followers) => {
             let encode = |it: Follower| wire::Follower {
                 region_id: it.region_id.0,
@@ -63,6 +72,22 @@ pub(super) fn decode_release(step: ReleaseStep, list: wire::Followers) -> Result
     )))
 }
 
+fn encode_question(Question { run, asker, number }: Question) -> wire::EpochQuestion {
+    wire::EpochQuestion { run, asker, number }
+}
+
+pub(super) fn decode_question(wire::EpochQuestion { run, asker, number }: wire::EpochQuestion) -> Question {
+    Question { run, asker, number }
+}
+
+pub(super) fn decode_confirmation(answer: wire::EpochConfirmation) -> Result<StoreMessage> {
+    let question = decode_question(required(answer.question, "EpochConfirmation", "question")?);
+    Ok(StoreMessage::Support(SupportMessage::Confirmation(Confirmation {
+        question,
+        epoch: decode_epoch(answer.epoch),
+    })))
+}
+
 pub(super) fn encode_request(request: SupportRequest) -> wire::SupportRequest {
     wire::SupportRequest { run: request.run, sent_at_nanos: request.sent_at.0 }
 }
@@ -95,7 +120,10 @@ mod tests {
         });
         let steps = [ReleaseStep::Asked, ReleaseStep::Granted, ReleaseStep::Acknowledged];
         let releases = steps.map(|step| SupportMessage::Release(step, vec![follower]));
-        for message in answers.into_iter().chain(releases).map(StoreMessage::Support) {
+        let question = Question { run: 8, asker: 9, number: 10 };
+        let confirmation = Confirmation { question, epoch: decode_epoch(11) };
+        let questions = [SupportMessage::Question(question), SupportMessage::Confirmation(confirmation)];
+        for message in answers.into_iter().chain(releases).chain(questions).map(StoreMessage::Support) {
             assert_eq!(codec::encode(message.clone()).and_then(codec::decode).ok(), Some(message));
         }
     }

@@ -124,15 +124,14 @@ pub(crate) fn wall_lead_ms(now: Now) -> i64 {
 }
 
 impl OwnHealth {
-    /// Returns the health of a store that starts. Without `has_lease_reads` no lease is ever trusted.
-    pub(crate) fn new(now: Now, has_lease_reads: bool) -> OwnHealth {
-        let leases_from = if has_lease_reads { Instant::ZERO } else { Instant::MAX };
+    /// Returns the health of a store that starts.
+    pub(crate) fn new(now: Now) -> OwnHealth {
         OwnHealth {
             wall_lead_ms: AtomicI64::new(wall_lead_ms(now)),
             settled_lead_ms: AtomicI64::new(i64::MIN),
             is_time_doubted: AtomicBool::new(true),
             newest_timestamp: AtomicU64::new(0),
-            leases_from: AtomicU64::new(leases_from.0),
+            leases_from: AtomicU64::new(Instant::ZERO.0),
             leads_from: AtomicU64::new(Instant::ZERO.0),
             has_unconfirmed_removal: AtomicBool::new(false),
             support: ReceivedSupport::default(),

@@ -34,7 +34,10 @@ use crate::{
         PROBE_INTERVAL_RARE, STORE_HEARTBEAT_INTERVAL_MAX, WEDGED_AFTER,
     },
     mail::{LivenessMail, LogTask, RaftMail, Unreachable},
-    message::{Lane, LinkReport, SleepDigest, SleepMessage, StoreHeartbeat, StoreMessage},
+    message::{
+        Confirmation, Lane, LinkReport, SleepDigest, SleepMessage, StoreHeartbeat, StoreMessage,
+        SupportMessage,
+    },
     outbox::Outbox,
     ports::Transport,
     router::Router,
@@ -100,6 +103,12 @@ impl Liveness {
                     store.link.on_round_trip(now, now.since(request.sent_at + held));
                     self.tell(now, from);
                 }
+            }
+            // This worker withdraws an epoch before it lets the raft workers vote, so the answer is never out of date.
+            LivenessMail::Question { from, question } => {
+                let epoch = self.stores.get(&from).and_then(|store| store.given_support.epoch());
+                let answer = SupportMessage::Confirmation(Confirmation { question, epoch });
+                self.transport.send(from, Lane::Liveness, vec![StoreMessage::Support(answer)]);
             }
             LivenessMail::Stores(stores) => self.on_stores(now, &stores),
             LivenessMail::Probe { from, probe } => {

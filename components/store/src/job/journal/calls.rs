@@ -1,7 +1,7 @@
 //! A store's answers to a watch. The crate `watch` combines those of all stores.
 //!
-//! An answer covers a region if, both before and after the engine snapshot, its replica here leads under a lease, in the same
-//! term and epoch, and has applied an entry of that term. Then the snapshot has every write of earlier leaders, this leader has
+//! An answer covers a region if, both before and after the engine snapshot, its replica here [is proven to lead](super::leadership),
+//! in the same term and epoch, and has applied an entry of that term. Then the snapshot has every write of earlier leaders, this leader has
 //! a claim for each of its own that the snapshot lacks, and a later leader fetches a higher timestamp before it writes.
 
 use std::{ops::ControlFlow, sync::Arc};
@@ -15,7 +15,7 @@ use kv::{
     txn::codec::LockRow,
 };
 use types::{
-    Instant, KeyRange, Region,
+    KeyRange, Region,
     feed::{JournalAnswer, JournalCall, JournalStep, Position, Row, RowPage},
     txn::Timestamp,
 };
@@ -23,13 +23,13 @@ use types::{
 use super::{
     Parts,
     backlogs::{Backlogs, Reading},
+    leadership::{Call, Leadership},
 };
 use crate::{
     error::{Error, Result},
     journal::{JournalState, Waiter},
     limits::{JOURNAL_WAIT_MAX, JOURNAL_WAITERS_MAX},
     mail::JournalRequest,
-    read::valid_lease,
     txn::Tenure,
     view::{RegionView, ViewState},
 };
@@ -41,38 +41,28 @@ struct Covered {
     snapshot: Box<dyn KvSnapshot>,
 }
 
-/// Answers a call, or returns it for another attempt.
-pub(super) fn answer(
-    request: JournalRequest,
-    backlogs: &mut Backlogs,
-    parts: &Parts,
-) -> Option<JournalRequest> {
-    let (call, arrived) = (&request.call, request.arrived);
-    let regions = parts.directory.overlapping(&call.part);
-    let led = || {
-        Vec::from_iter(regions.iter().filter_map(|it| parts.views.find(it.id)).filter(|it| it.is_leader()))
-    };
-    let answer = match call.step {
-        JournalStep::Await => {
-            wait(request, &regions, parts);
-            return None;
-        }
-        JournalStep::Resolve | JournalStep::Read
-            if !parts.config.has_lease_reads && awaits_quorum(&led(), arrived, parts) =>
-        {
-            return Some(request);
-        }
-        JournalStep::Resolve => resolve(call, &led(), arrived, parts),
-        JournalStep::Read => Covered::take(&led(), arrived, parts).read(call, backlogs, parts),
+/// Answers a call, or lets it wait.
+pub(super) fn answer(call: Call, leadership: &mut Leadership, backlogs: &mut Backlogs, parts: &Parts) {
+    let regions = parts.directory.overlapping(&call.request.call.part);
+    if call.request.call.step == JournalStep::Await {
+        return wait(call.request, &regions, parts);
+    }
+    let led =
+        Vec::from_iter(regions.iter().filter_map(|it| parts.views.find(it.id)).filter(|it| it.is_leader()));
+    let Some(passed) = leadership.pass(call, &led, parts) else { return };
+    let cover = || Covered::take(&led, |state, now| leadership.tenure(state, &passed, now, parts), parts);
+    let call = &passed.request.call;
+    let answer = match call.step == JournalStep::Resolve {
+        true => resolve(call, cover, parts),
+        false => cover().read(call, backlogs, parts),
     };
     // This comes last, because a recovery drops the feeds before it lets a region go back in its history.
     let is_known = parts.journals.settings.lock().0.find(call.feed_id).is_some();
-    request.responder.reply(if is_known {
+    passed.request.responder.reply(if is_known {
         answer
     } else {
         Err(Error::busy("the store does not know the feed"))
     });
-    None
 }
 
 fn wait(
@@ -93,23 +83,11 @@ fn wait(
     }
 }
 
-fn awaits_quorum(led: &[Arc<RegionView>], arrived: Instant, parts: &Parts) -> bool {
-    let now = parts.clock.now();
-    let is_unproven =
-        |view: &Arc<RegionView>| view.read(|state| proven_tenure(state, arrived, now, parts).is_none());
-    now.monotonic < arrived + JOURNAL_WAIT_MAX && led.iter().any(is_unproven)
-}
-
-fn resolve(
-    call: &JournalCall,
-    led: &[Arc<RegionView>],
-    arrived: Instant,
-    parts: &Parts,
-) -> Result<JournalAnswer> {
+fn resolve(call: &JournalCall, cover: impl FnOnce() -> Covered, parts: &Parts) -> Result<JournalAnswer> {
     parts.health.note_timestamp(call.upto.ts.0);
     // An entry whose claim has ended by now is in the snapshot.
     let mut claims = parts.txns.max_ts.raise_all(call.upto.ts);
-    let mut covered = Covered::take(led, arrived, parts);
+    let mut covered = cover();
     covered.regions.retain(|(_, journal)| journal.feeds.find(call.feed_id).is_some());
     claims.sort_unstable();
     let mut answer = covered.answer(call.upto);
@@ -130,33 +108,20 @@ fn resolve(
     Ok(answer)
 }
 
-/// Returns the tenure of a leader that may answer a call which has arrived at this time.
-fn proven_tenure(state: &ViewState, arrived: Instant, now: Now, parts: &Parts) -> Option<Tenure> {
-    let leads = if parts.config.has_lease_reads {
-        valid_lease(state, now, &parts.health).is_some()
-    } else {
-        // A quorum has answered a message that was made after the call came, so no clock is trusted.
-        state
-            .last_lease(&parts.health.support)
-            .is_some_and(|it| it.term == state.term && it.until - raft::LEASE > arrived)
-            && state.applied.index >= state.lease_blocked_to.max(state.installing_to)
-    };
-    Tenure::of(state)
-        .filter(|_| leads && state.applied.term == state.term && !state.is_frozen() && !state.is_quarantined)
-}
-
 impl Covered {
-    fn take(led: &[Arc<RegionView>], arrived: Instant, parts: &Parts) -> Covered {
+    fn take(
+        led: &[Arc<RegionView>],
+        tenure: impl Fn(&ViewState, Now) -> Option<Tenure>,
+        parts: &Parts,
+    ) -> Covered {
         let now = parts.clock.now();
-        let before = Vec::from_iter(
-            led.iter().map(|view| view.read(|state| proven_tenure(state, arrived, now, parts))),
-        );
+        let before = Vec::from_iter(led.iter().map(|view| view.read(|state| tenure(state, now))));
         // It fills the cache: neighbouring anchors share a block in each file, which every seek would otherwise read and decompress.
         let snapshot = parts.kv.snapshot();
         let now = parts.clock.now();
         let regions = led.iter().zip(before).filter_map(|(view, before)| {
             view.read(|state| {
-                let is_proven = before.is_some() && proven_tenure(state, arrived, now, parts) == before;
+                let is_proven = before.is_some() && tenure(state, now) == before;
                 state.region.clone().zip(state.journal.clone()).filter(|_| is_proven)
             })
         });

@@ -5,6 +5,7 @@
 
 mod backlogs;
 mod calls;
+mod leadership;
 mod trim;
 
 use std::sync::Arc;
@@ -13,17 +14,18 @@ use actor::{Clock, Now, Worker};
 use engine::KvEngine;
 use types::{Command, Instant, KeyRange, feed::Feeds};
 
-use self::{backlogs::Backlogs, trim::Trimmer};
+use self::{backlogs::Backlogs, leadership::Leadership, trim::Trimmer};
 use crate::{
     config::Config,
     damage::Damage,
     directory::RegionDirectory,
+    disk::version::ActiveVersion,
     health::state::own::OwnHealth,
     journal::Journals,
     ledger::Ledger,
-    limits::{FEED_PROPOSALS_MAX, JOURNAL_CLOCK_INTERVAL, JOURNAL_LOOK_INTERVAL, JOURNAL_PAUSE},
-    mail::{JournalMail, JournalRequest, RaftMail},
-    ports::PlacementClient,
+    limits::{FEED_PROPOSALS_MAX, JOURNAL_CLOCK_INTERVAL, JOURNAL_LOOK_INTERVAL},
+    mail::{JournalMail, RaftMail},
+    ports::{PlacementClient, Transport},
     request::{Admitted, Proposal, RequestContext, Responder},
     router::Router,
     shared::{Shared, parts},
@@ -43,6 +45,7 @@ parts! {
     placement: dyn PlacementClient,
     router: Router,
     txns: Txns,
+    version: ActiveVersion,
     views: Views,
 }
 
@@ -51,8 +54,7 @@ pub(crate) struct JournalWorker {
     next_look: Option<Instant>,
     /// The time of the next question for a timestamp; `None` while one is open.
     next_question: Option<Instant>,
-    /// The calls that wait until a quorum confirms this store's leaders, each with the time of its next attempt.
-    unconfirmed: Vec<(Instant, JournalRequest)>,
+    leadership: Leadership,
     backlogs: Backlogs,
     trimmer: Trimmer,
 }
@@ -62,8 +64,7 @@ impl Worker for JournalWorker {
 
     fn round(&mut self, now: Now, mail: &mut Vec<JournalMail>) {
         let now = now.monotonic;
-        let mut calls: Vec<_> =
-            self.unconfirmed.extract_if(.., |(at, _)| *at <= now).map(|it| it.1).collect();
+        let mut calls = Vec::new();
         for mail in mail.drain(..) {
             match mail {
                 JournalMail::Look => (self.next_look, self.trimmer) = (Some(now), Trimmer::default()),
@@ -72,7 +73,10 @@ impl Worker for JournalWorker {
                     self.parts.health.on_timestamp_question(now, answer);
                     self.next_question = Some(now + JOURNAL_CLOCK_INTERVAL);
                 }
-                JournalMail::Call(request) => calls.push(*request),
+                JournalMail::Call(request) => calls.push(self.leadership.admit(*request)),
+                JournalMail::Confirmation(from, answer) => {
+                    self.leadership.confirmations.on_answer(now, from, answer)
+                }
             }
         }
         if self.has_feeds() && self.next_question.take_if(|at| *at <= now).is_some() {
@@ -82,11 +86,12 @@ impl Worker for JournalWorker {
                 .ask_timestamp(Responder::new(move |it| mailbox.send(JournalMail::Timestamp(it.ok()))));
         }
         self.parts.journals.wake(|waiter| waiter.until <= now || waiter.responder.has_left());
-        for request in calls.into_iter().filter(|request| !request.responder.has_left()) {
-            let open = calls::answer(request, &mut self.backlogs, &self.parts);
-            self.unconfirmed.extend(open.map(|it| (now + JOURNAL_PAUSE, it)));
+        let due = self.leadership.take_due(now).into_iter().chain(calls);
+        for call in due.filter(|call| !call.request.responder.has_left()) {
+            calls::answer(call, &mut self.leadership, &mut self.backlogs, &self.parts);
             self.parts.router.journal.note_step();
         }
+        self.leadership.confirmations.ask(now);
         self.backlogs.expire(now);
         if self.next_look.is_some_and(|at| at <= now) {
             let (feeds, life) = self.parts.journals.settings.lock().clone();
@@ -102,26 +107,20 @@ impl Worker for JournalWorker {
     fn deadline(&self) -> Option<Instant> {
         let waiter = self.parts.journals.waiters.lock().first().map(|waiter| waiter.until);
         let question = self.next_question.filter(|_| self.has_feeds());
-        [
-            self.next_look,
-            question,
-            waiter,
-            self.backlogs.deadline(),
-            self.unconfirmed.first().map(|(at, _)| *at),
-        ]
-        .into_iter()
-        .flatten()
-        .min()
+        [self.next_look, question, waiter, self.backlogs.deadline(), self.leadership.deadline()]
+            .into_iter()
+            .flatten()
+            .min()
     }
 }
 
 impl JournalWorker {
-    pub(crate) fn new(shared: &Shared) -> JournalWorker {
+    pub(crate) fn new(shared: &Shared, transport: Arc<dyn Transport>) -> JournalWorker {
         JournalWorker {
             parts: Parts::of(shared),
             next_look: None,
             next_question: Some(Instant::ZERO),
-            unconfirmed: Vec::new(),
+            leadership: Leadership::new(shared, transport),
             backlogs: Backlogs::default(),
             trimmer: Trimmer::default(),
         }

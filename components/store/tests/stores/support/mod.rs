@@ -1,5 +1,6 @@
 //! Support between stores. A forgotten fortification gives a stale read, and a forgotten release a region without a leader.
 
+mod confirmations;
 mod leases;
 mod pace;
 mod releases;
