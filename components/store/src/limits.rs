@@ -239,7 +239,7 @@ pub(crate) const BACKLOG_MIN: Duration = Duration::from_secs(1);
 /// The time between two probes of a lane ...
 pub(crate) const PROBE_INTERVAL: Duration = Duration::from_millis(500);
 
-/// ... and that time while all regions sleep and every probe is acknowledged.
+/// ... and that time while all regions sleep, no snapshot is being sent, and every probe is acknowledged.
 pub(crate) const PROBE_INTERVAL_AT_REST: Duration = Duration::from_secs(5);
 
 /// That time between stores that share no region. Their heartbeats speed up until the probe is acknowledged.

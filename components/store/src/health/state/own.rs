@@ -43,6 +43,8 @@ pub(crate) struct OwnHealth {
     pub(crate) syncs: Mutex<Waits>,
     pub(crate) snapshot_lanes: Mutex<BTreeMap<StoreId, SnapshotLanes>>,
     pub(crate) snapshot_bytes: AtomicU64,
+    /// True while the store sends a snapshot. Its region may sleep, but a lost chunk is repeated only after the next probe.
+    pub(crate) sends_snapshots: AtomicBool,
     /// The bytes that have arrived of each snapshot under way.
     pub(crate) arriving: Mutex<Vec<(RegionId, u64)>>,
     /// The times of the first and the last question for a timestamp that has failed since the last answer.
@@ -140,6 +142,7 @@ impl OwnHealth {
             snapshot_lanes: Mutex::default(),
             failed_questions: Mutex::default(),
             snapshot_bytes: AtomicU64::new(0),
+            sends_snapshots: AtomicBool::new(false),
             arriving: Mutex::default(),
             placement_contact: Mutex::default(),
             condition: Mutex::default(),

@@ -11,7 +11,11 @@ mod pulse;
 mod speed;
 mod threads;
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
 
 use actor::{Now, Worker};
 use engine::{LogBatch, StoreIdent};
@@ -249,7 +253,8 @@ impl Liveness {
         let own = self.ident.incarnation;
         let mut outbox = Outbox::default();
         let is_wedged = self.is_wedged(now);
-        let probe_interval = if self.is_at_rest() { PROBE_INTERVAL_AT_REST } else { PROBE_INTERVAL };
+        let is_idle = self.is_at_rest() && !self.parts.health.sends_snapshots.load(Ordering::Relaxed);
+        let probe_interval = if is_idle { PROBE_INTERVAL_AT_REST } else { PROBE_INTERVAL };
         let has_probes = self.parts.version.get().has(Feature::Probes);
         let refuses_entries = self.fitness.space.is_refusal_reported(self.parts.version.get());
         let (witnesses, support_request) =

@@ -174,6 +174,10 @@ impl Worker for SnapshotWorker {
         self.start_queued(now);
         self.pump(now);
         self.spool_overdue(now);
+        self.parts
+            .health
+            .sends_snapshots
+            .store(!self.sending.is_empty(), std::sync::atomic::Ordering::Relaxed);
         self.outbox.send(&*self.transport);
     }
 
