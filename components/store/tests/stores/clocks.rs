@@ -76,15 +76,9 @@ impl Clock for MachineClock {
 }
 
 pub(crate) fn three_voters(version: ClusterVersion) -> Cluster {
-    let mut cluster = Cluster::with_stores(3);
+    let mut cluster = Cluster::at_version(version, 3);
     cluster.grow_to_three_voters();
-    activate(&mut cluster, version);
     cluster
-}
-
-pub(crate) fn activate(cluster: &mut Cluster, version: ClusterVersion) {
-    cluster.stores().into_iter().for_each(|id| cluster.store(id).raise_version(version));
-    cluster.settle();
 }
 
 /// Sets the error of all wall clocks, and waits until every store goes by it.
@@ -160,7 +154,7 @@ fn in_version_1_all_requests_agree_on_the_wrong_time_until_the_upgrade() {
     cluster.lose_power(&STORES, &STORES);
     cluster.pass(Duration::from_secs(5));
     assert!(!exists(&mut cluster, "lock"));
-    activate(&mut cluster, ClusterVersion::LATEST);
+    cluster.upgrade(ClusterVersion::LATEST);
     assert!(!exists(&mut cluster, "lock"), "a snapshot may have left it out");
     assert_new_values_expire_on_time(&mut cluster);
 }

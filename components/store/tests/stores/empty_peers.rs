@@ -102,8 +102,7 @@ fn empty_peers_are_bounded_and_do_not_stay() {
 fn a_long_range_goes_only_to_a_store_that_lacks_the_peer() {
     // A store of an earlier version would not ask.
     for (version, is_on_request) in [(ClusterVersion(2), false), (ClusterVersion::LATEST, true)] {
-        let mut cluster = Cluster::with_stores(4);
-        cluster.stores().into_iter().for_each(|id| cluster.store(id).raise_version(version));
+        let mut cluster = Cluster::at_version(version, 4);
         cluster.grow_to_three_voters();
         let split = cluster.split_at(FIRST, "m".repeat(1_000).leak(), 7);
         assert_eq!(cluster.admin(FIRST, split), Ok(()));

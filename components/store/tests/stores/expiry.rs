@@ -7,7 +7,7 @@ use types::{Answer, ClusterVersion, Command, KeyRange, Pair, Query, RegionId, Sc
 
 use crate::{
     FIRST,
-    clocks::{DAY_MS, activate, exists, put_for, set_all_ahead, three_voters},
+    clocks::{DAY_MS, exists, put_for, set_all_ahead, three_voters},
     cluster::{CHILD, Cluster, STORES, led_on},
 };
 
@@ -88,7 +88,7 @@ fn values_of_version_1_stay_until_version_2_is_active() {
     cluster.store(FIRST).remove_expired(FIRST);
     pass(&mut cluster, 30);
     assert_eq!((copies(&cluster, "old"), cluster.last_index(FIRST)), (3, index));
-    activate(&mut cluster, ClusterVersion::LATEST);
+    cluster.upgrade(ClusterVersion::LATEST);
     pass(&mut cluster, 5);
     assert_eq!(copies(&cluster, "old"), 0);
 }

@@ -168,21 +168,15 @@ fn a_store_that_starts_with_a_wrong_clock_ends_no_value() {
     let [_, second, third] = STORES;
     let mut cluster = three_voters();
     put_for(&mut cluster, FIRST, "long", HOUR_SECONDS);
-    cluster.cut(third);
-    cluster.restart_with_wall_ahead(FIRST, 2 * DAY_MS);
-    cluster.advance(Duration::from_secs(3));
-    if cluster.leader(RegionId::FIRST) == Some(second) {
-        assert_eq!(cluster.admin(second, led_on(FIRST)), Ok(()));
-        cluster.advance(Duration::from_millis(100));
-    }
-    let (read, written) = (cluster.read(FIRST, get("long")), cluster.put(FIRST, "b", "1"));
-    assert!(
-        matches!((&read, &written), (Err(Error::Busy { .. }), Err(Error::Busy { .. }))),
-        "{read:?}, {written:?}"
-    );
-    cluster.heal(third);
-    successor(&mut cluster);
+    assert_eq!(cluster.admin(FIRST, led_on(second)), Ok(()));
     cluster.advance(Duration::from_millis(200));
+    cluster.cut_link(third, FIRST);
+    cluster.restart_with_wall_ahead(FIRST, 2 * DAY_MS);
+    cluster.advance(Duration::from_secs(5));
+    let read = cluster.read_replica(FIRST, get("long"));
+    assert!(matches!(read, Err(Error::Busy { .. })), "{read:?}");
+    cluster.heal_link(third, FIRST);
+    cluster.advance(Duration::from_secs(2));
     assert_eq!(cluster.read_replica(FIRST, get("long")), value("1"));
 }
 

@@ -85,11 +85,6 @@ fn a_region_that_rests_keeps_no_log() {
         assert_eq!(cluster.put(FIRST, "key", &value(number)), Ok(Outcome::Done));
     }
     cluster.pass(Duration::from_secs(30));
-    assert!(
-        cluster.stores()[1..].iter().all(|store| cluster.log_bytes(*store) > 0),
-        "a follower of version 1 does not know that nobody is behind"
-    );
-    cluster.pass(Duration::from_secs(150));
     for store in cluster.stores() {
         assert_eq!(cluster.log_bytes(store), 0, "store {store}");
     }

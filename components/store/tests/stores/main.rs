@@ -265,8 +265,9 @@ fn leadership_moves_on_request_and_requests_are_sent_on() {
 fn a_write_waits_while_the_leadership_is_handed_over() {
     let mut cluster = Cluster::with_stores(3);
     cluster.grow_to_three_voters();
-    // The successor is cut off, so the transfer times out, and the old leader carries out the write.
+    // The successor is cut off and never catches up, so the transfer times out, and the old leader carries out the write.
     cluster.cut(StoreId(1_001));
+    assert_eq!(cluster.put(FIRST, "a", "0"), Ok(Outcome::Done));
     cluster.admin(FIRST, led_on(StoreId(1_001))).expect("it is begun");
     let last = cluster.last_index(FIRST);
     let put = cluster.start_put(FIRST, "a", "1");
@@ -328,7 +329,7 @@ fn malformed_and_misplaced_writes_are_refused_before_the_log() {
     let mut cluster = Cluster::with_stores(1);
     cluster.put(FIRST, "a", "1").expect("the store serves");
     let last = cluster.last_index(FIRST);
-    assert!(matches!(cluster.put(FIRST, "", "1"), Err(Error::Invalid(_))));
+    assert!(matches!(cluster.put(FIRST, &"k".repeat(100_000), "1"), Err(Error::Invalid(_))));
     let wrong_peer = cluster.put_to_peer(FIRST, PeerId(7), FIRST);
     assert!(matches!(wrong_peer, Err(Error::PeerMismatch { .. })), "{wrong_peer:?}");
     let wrong_store = cluster.put_to_peer(FIRST, PeerId(1_002), StoreId(9));

@@ -11,7 +11,6 @@ use types::{ClusterVersion, Outcome, RegionId};
 use crate::{
     FIRST,
     cluster::{Cluster, STORES},
-    transactions::upgraded,
 };
 
 /// An allocator that counts the bytes of each thread. A test runs in one thread with its stores.
@@ -68,7 +67,7 @@ enum Past {
 
 /// Returns the bytes that each of three stores holds after region 2 is split into `count` more and all regions sleep.
 fn held_by_stores(past: Past, count: u64) -> [usize; 3] {
-    let mut cluster = upgraded(Cluster::with_stores(3));
+    let mut cluster = Cluster::with_stores(3);
     cluster.is_forgetful = true;
     cluster.grow_to_three_voters();
     cluster.sent.clear();
@@ -120,8 +119,7 @@ fn regions_that_sleep_make_no_work() {
 
 fn check_no_work(version: ClusterVersion) {
     let taken = [100, 1_000].map(|count| {
-        let mut cluster = Cluster::with_stores(3);
-        crate::clocks::activate(&mut cluster, version);
+        let mut cluster = Cluster::at_version(version, 3);
         cluster.is_forgetful = true;
         cluster.grow_to_three_voters();
         cluster.sent.clear();

@@ -22,7 +22,11 @@ const THIRD: StoreId = StoreId(1_002);
 
 /// Three stores with two regions, of which `leader` leads the second.
 pub(crate) fn two_regions(leader: StoreId) -> Cluster {
-    let mut cluster = Cluster::with_stores(3);
+    two_regions_at(ClusterVersion::LATEST, leader)
+}
+
+pub(crate) fn two_regions_at(version: ClusterVersion, leader: StoreId) -> Cluster {
+    let mut cluster = Cluster::at_version(version, 3);
     cluster.grow_to_three_voters();
     assert_eq!(cluster.put(FIRST, "a", "1"), Ok(Outcome::Done));
     assert_eq!(cluster.put(FIRST, "z", "1"), Ok(Outcome::Done));
@@ -184,6 +188,8 @@ fn the_last_leader_of_the_source_answers_no_stale_read() {
     // A leader whose own store does not hear of the merge would not freeze the region, so it moves.
     assert_eq!(cluster.admin_of(SECOND, CHILD, led_on(THIRD)), Ok(()));
     cluster.advance(Duration::from_millis(500));
+    // A merge begins only if all replicas have answered recently.
+    assert_eq!(cluster.put(FIRST, "a", "2"), Ok(Outcome::Done));
     let is_lost = lose_messages_of(&mut cluster, RegionId::FIRST, SECOND);
     assert_eq!(merge(&mut cluster, 8), Ok(()));
     assert_eq!(cluster.put_to(RegionId::FIRST, "z", "2"), Ok(Outcome::Done));
@@ -329,11 +335,7 @@ fn a_source_is_split_or_merged_but_not_both() {
 
 /// Merges two regions at a cluster version. Returns the version of the epoch that the absorbed one had.
 fn merged_at(cluster_version: ClusterVersion) -> (Cluster, u64) {
-    let mut cluster = two_regions(FIRST);
-    for store in STORES {
-        cluster.store(store).raise_version(cluster_version);
-    }
-    cluster.settle();
+    let mut cluster = two_regions_at(cluster_version, FIRST);
     let version = cluster.region(FIRST).epoch.version;
     assert_eq!(merge(&mut cluster, 8), Ok(()));
     (cluster, version)

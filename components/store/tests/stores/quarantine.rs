@@ -24,8 +24,7 @@ const WHILE: Duration = Duration::from_secs(3);
 
 /// Returns three voters. The first one has applied every write itself.
 pub(crate) fn three_voters(version: ClusterVersion) -> Cluster {
-    let mut cluster = Cluster::with_stores(3);
-    cluster.stores().into_iter().for_each(|id| cluster.store(id).raise_version(version));
+    let mut cluster = Cluster::at_version(version, 3);
     cluster.advance(WHILE);
     assert_eq!(cluster.put(FIRST, "a", "1"), Ok(Outcome::Done));
     cluster.grow_to_three_voters();
@@ -60,7 +59,6 @@ fn is_quarantined(cluster: &Cluster, store: StoreId) -> bool {
 fn a_routine_digest_becomes_urgent_when_its_engine_snapshot_is_overdue() {
     for (seconds, order) in [(10, [2, 1]), (25, [1, 2])] {
         let mut cluster = Cluster::with_stores(1);
-        cluster.store(FIRST).raise_version(ClusterVersion::LATEST);
         let regions = cluster.split_into(FIRST, 2);
         cluster.hang(FIRST, "scrubber");
         for (region_id, (began, is_urgent)) in regions.into_iter().zip([(1, false), (2, true)]) {
@@ -164,7 +162,6 @@ fn a_store_gives_up_keys_only_if_others_have_them_and_then_starts_in_quarantine(
     assert!(is_quarantined(&cluster, THIRD));
 
     let mut alone = Cluster::with_stores(1);
-    alone.store(FIRST).raise_version(ClusterVersion::LATEST);
     assert_eq!(give_up(&mut alone, FIRST, lost), Err("region 2 has no other replica".to_owned()));
 }
 
@@ -212,7 +209,6 @@ fn a_region_with_a_quarantined_voter_refuses_to_split_and_survives_a_dead_store(
 #[test]
 fn an_oversized_region_asks_for_its_split_once_the_quarantined_voter_is_gone() {
     let mut cluster = Cluster::with_stores_that_split(3, 900);
-    cluster.stores().into_iter().for_each(|id| cluster.store(id).raise_version(ClusterVersion::LATEST));
     cluster.advance(WHILE);
     cluster.grow_to_three_voters();
     assert_eq!(cluster.admin(THIRD, AdminAction::Quarantine(THIRD_PEER)), Ok(()));

@@ -40,8 +40,9 @@ fn a_leader_says_what_changes_and_nothing_twice() {
         cluster.advance(Duration::from_millis(500));
     }
     assert_eq!(said(&cluster), []);
-    // The leader reports once that a store is silent, and once that it is back.
+    // The leader reports once that a store misses a write, and once that it is back.
     cluster.cut(StoreId(1_002));
+    cluster.put(FIRST, "a", "1").expect("it serves");
     cluster.advance(Duration::from_secs(20));
     let heard = said(&cluster);
     assert_eq!(heard.last(), Some(&Ok((FIRST, 3, vec![PeerId(2_002)]))));

@@ -3,13 +3,12 @@
 use std::time::Duration;
 
 use store::{Error, Lane, RequestContext, Result};
-use types::{Command, KeyRange, Outcome, Pair, RegionId, Request};
+use types::{ClusterVersion, Command, KeyRange, Outcome, Pair, RegionId, Request};
 
 use crate::{
     CHILD, FIRST,
     cluster::{Cluster, STORES, led_on},
-    merges::{merge_of, two_regions},
-    transactions::upgraded,
+    merges::{merge_of, two_regions_at},
 };
 
 const OWNER: u64 = 7;
@@ -49,7 +48,7 @@ fn check_fenced(cluster: &mut Cluster, region_id: RegionId) {
 
 #[test]
 fn a_fence_outlives_a_snapshot_lost_power_and_a_split() {
-    let mut cluster = upgraded(Cluster::with_stores(3));
+    let mut cluster = Cluster::with_stores(3);
     assert_eq!(submit(&mut cluster, RegionId::FIRST, fence(OWNER)), Ok(Outcome::Done));
     cluster.grow_to_three_voters();
     assert!(cluster.sent.iter().any(|(lane, _)| *lane == Lane::Snapshot));
@@ -64,11 +63,11 @@ fn a_fence_outlives_a_snapshot_lost_power_and_a_split() {
 
 #[test]
 fn a_fence_needs_version_3_and_outlives_a_merge() {
-    let mut cluster = two_regions(STORES[1]);
+    let mut cluster = two_regions_at(ClusterVersion(2), STORES[1]);
     assert!(
         [fence(OWNER), put(OWNER)].into_iter().all(|request| submit(&mut cluster, CHILD, request).is_err())
     );
-    cluster = upgraded(cluster);
+    cluster.upgrade(ClusterVersion::LATEST);
     assert_eq!(
         cluster.store(STORES[1]).led_parts(&KeyRange::new("a", "x")),
         [(CHILD, KeyRange::new("m", "x"))]

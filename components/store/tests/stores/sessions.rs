@@ -11,7 +11,6 @@ use types::{
 
 use crate::{
     CHILD, FIRST,
-    clocks::activate,
     cluster::{Cluster, led_on},
     merges::{merge_of, two_regions},
 };
@@ -280,7 +279,7 @@ fn an_id_ahead_of_the_time_is_taken_only_if_placement_has_given_it_out() {
 #[test]
 fn a_region_that_has_forgotten_a_made_up_id_takes_sessions_again_in_version_2() {
     let expired = Err(Error::Session(SessionRefusal::Expired));
-    let mut cluster = Cluster::with_stores(3);
+    let mut cluster = Cluster::at_version(ClusterVersion::FIRST, 3);
     cluster.grow_to_three_voters();
     cluster.store(FIRST).set_session_life(Duration::from_secs(5));
     let early = stamp_ahead(&cluster, 0);
@@ -296,7 +295,7 @@ fn a_region_that_has_forgotten_a_made_up_id_takes_sessions_again_in_version_2() 
     let forgotten = cluster.store(SECOND).clock_leads().forgotten;
     assert!(matches!(forgotten, Some((lead_ms, RegionId::FIRST)) if lead_ms > 29 * DAY_MS), "{forgotten:?}");
 
-    activate(&mut cluster, ClusterVersion::LATEST);
+    cluster.upgrade(ClusterVersion::LATEST);
     let repeated = cluster.start_submit_as(RegionId::FIRST, early, put("early"));
     let timestamp = stamp_ahead(&cluster, 0).client_id;
     give_timestamp(&mut cluster, Ok(timestamp));

@@ -7,7 +7,7 @@ use std::{
 };
 
 use store::{SleepMessage, StoreMessage};
-use types::{Outcome, PeerId, PeerIdentity, PeerRole, RegionId, StoreId};
+use types::{ClusterVersion, Outcome, PeerId, PeerIdentity, PeerRole, RegionId, StoreId};
 
 use super::{FIRST, get, value};
 use crate::cluster::{Cluster, STORES, led_on, to_peers};
@@ -15,9 +15,16 @@ use crate::cluster::{Cluster, STORES, led_on, to_peers};
 const SECOND: StoreId = STORES[1];
 const THIRD: StoreId = STORES[2];
 
+/// The last version at which regions sleep by agreement.
+const BY_AGREEMENT: ClusterVersion = ClusterVersion(2);
+
 /// Returns a cluster of three stores in which regions 1 and 2 and `count` others sleep.
 fn sleeping(count: u64) -> (Cluster, Vec<RegionId>) {
-    let mut cluster = Cluster::with_stores(3);
+    sleeping_at(ClusterVersion::LATEST, count)
+}
+
+fn sleeping_at(version: ClusterVersion, count: u64) -> (Cluster, Vec<RegionId>) {
+    let mut cluster = Cluster::at_version(version, 3);
     cluster.grow_to_three_voters();
     let mut regions = cluster.split_into(FIRST, count);
     regions.push(RegionId::FIRST);
@@ -29,9 +36,9 @@ fn sleeping(count: u64) -> (Cluster, Vec<RegionId>) {
     (cluster, regions)
 }
 
-/// Returns a cluster in which region 2 has two voters, and a learner on the third store.
+/// Returns a cluster that sleeps by agreement, in which region 2 has two voters, and a learner on the third store.
 fn with_learner() -> Cluster {
-    let mut cluster = Cluster::with_stores(3);
+    let mut cluster = Cluster::at_version(BY_AGREEMENT, 3);
     let mut peers = cluster.region(FIRST).peers.clone();
     for (store, role) in [(SECOND, PeerRole::Voter), (THIRD, PeerRole::Learner)] {
         peers.push(PeerIdentity { id: PeerId(store.0 + 1_000), store_id: store, role });
@@ -95,7 +102,7 @@ fn a_store_at_rest_sends_heartbeats_half_as_often() {
 
 #[test]
 fn regions_fall_asleep_in_a_few_messages_whatever_their_number() {
-    let mut cluster = Cluster::with_stores(3);
+    let mut cluster = Cluster::at_version(BY_AGREEMENT, 3);
     cluster.grow_to_three_voters();
     cluster.split_into(FIRST, 60);
     cluster.sent.clear();
@@ -125,7 +132,7 @@ fn a_write_to_a_cold_region_costs_no_round_trip_more() {
 
 #[test]
 fn a_region_that_is_read_stays_awake_and_a_cold_one_is_read_by_read_index() {
-    let (mut cluster, _) = sleeping(0);
+    let (mut cluster, _) = sleeping_at(BY_AGREEMENT, 0);
     assert_eq!(cluster.put(FIRST, "a", "1"), Ok(Outcome::Done));
     for _ in 0..60 {
         cluster.advance(Duration::from_millis(100));
@@ -255,7 +262,7 @@ fn one_deaf_follower_deposes_no_leader() {
 /// the other peers, the region would never fall asleep.
 #[test]
 fn an_agreement_that_takes_long_counts_and_those_who_agreed_sleep_on() {
-    let (mut cluster, _) = sleeping(0);
+    let (mut cluster, _) = sleeping_at(BY_AGREEMENT, 0);
     let held = hold_agreements(&mut cluster, THIRD);
     cluster.put(FIRST, "a", "1").expect("the region wakes");
     cluster.advance(Duration::from_millis(3_300));
@@ -341,7 +348,7 @@ fn a_follower_that_wakes_while_sleep_is_offered_says_so() {
 
 #[test]
 fn a_wake_that_is_lost_is_said_again() {
-    let (mut cluster, _) = sleeping(0);
+    let (mut cluster, _) = sleeping_at(BY_AGREEMENT, 0);
     // A read at a follower wakes it. The network loses its read-index request and its first wakes.
     let mut lost = 0;
     cluster.lose(move |from, _, message| {
@@ -359,7 +366,7 @@ fn a_wake_that_is_lost_is_said_again() {
 
 #[test]
 fn a_leader_that_fell_asleep_while_a_heartbeat_was_under_way_is_woken_and_not_deposed() {
-    let (mut cluster, _) = sleeping(0);
+    let (mut cluster, _) = sleeping_at(BY_AGREEMENT, 0);
     let term = cluster.status(FIRST, RegionId::FIRST).expect("it leads").term;
     let heartbeat = cluster.late_heartbeat(FIRST, SECOND);
     cluster.receive(SECOND, FIRST, heartbeat);
@@ -371,7 +378,7 @@ fn a_leader_that_fell_asleep_while_a_heartbeat_was_under_way_is_woken_and_not_de
 
 #[test]
 fn nobody_sleeps_by_the_word_of_a_leader_that_is_gone_behind_a_healthy_heartbeat() {
-    let (mut cluster, _) = sleeping(2);
+    let (mut cluster, _) = sleeping_at(BY_AGREEMENT, 2);
     // The leader's peer steps down without a message to its followers, as a defect could cause, while its store goes on
     // to send heartbeats. Only the stores' comparison of their sleeping regions can reveal it.
     cluster.lose(|from, _, message| from == FIRST && matches!(message, StoreMessage::Raft(_)));
@@ -413,7 +420,7 @@ fn a_store_that_was_stalled_itself_suspects_nobody() {
 
 #[test]
 fn a_flapping_link_does_not_wake_regions_with_every_flap() {
-    let (mut cluster, regions) = sleeping(4);
+    let (mut cluster, regions) = sleeping_at(BY_AGREEMENT, 4);
     cluster.cut(THIRD);
     cluster.advance(Duration::from_secs(5));
     assert_eq!(cluster.asleep_count(FIRST), regions.len() + 1);

@@ -197,7 +197,7 @@ fn a_snapshot_waits_until_the_one_before_is_in_place() {
     // Both leaders learn which entries the third store lacks before either of them sends a snapshot.
     [FIRST, SECOND].into_iter().for_each(|store| cluster.hang(store, "snapshot"));
     cluster.heal(THIRD);
-    cluster.advance(Duration::from_millis(300));
+    cluster.advance(Duration::from_secs(1));
     assert_eq!(cluster.admin(FIRST, led_on(SECOND)), Ok(()));
     cluster.advance(Duration::from_millis(300));
     cluster.hang(THIRD, "log-writer");
@@ -490,7 +490,7 @@ fn writes_go_on_during_a_transfer_and_its_receiver_has_them_afterwards() {
         matches!(message, StoreMessage::Snapshot(SnapshotMessage::Chunk(chunk)) if chunk.number == 5)
     });
     cluster.heal(THIRD);
-    cluster.advance(Duration::from_millis(100));
+    cluster.advance(Duration::from_millis(900));
     let (chunks, _) = chunks_and_answers(&cluster);
     assert!(chunks.contains_key(&4) && !chunks.contains_key(&5), "a part of it is there");
     // The first key belongs to a chunk that has arrived, the second to one that has not, and the third is new.
@@ -681,6 +681,12 @@ fn a_receiver_without_space_refuses_before_anything_is_read() {
     cluster.set_free_bytes(THIRD, 0);
     cluster.advance(Duration::from_secs(1));
     let offers = listen(&mut cluster, |_, _| false);
+    // A sender that knows of the full disk offers nothing.
+    cluster.alter(|message| {
+        if let StoreMessage::Heartbeat(heartbeat) = message {
+            (heartbeat.unfitness, heartbeat.link.refuses_entries) = (types::Unfitness::default(), false);
+        }
+    });
     cluster.heal(THIRD);
     cluster.advance(Duration::from_secs(3));
     assert_eq!(offers.borrow().chunk_count.get(&FIRST), None, "nothing was read for nothing");

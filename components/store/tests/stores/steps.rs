@@ -184,7 +184,12 @@ fn a_merge_survives_a_death_on_each_store_at_each_step() {
 fn a_snapshot_that_ends_other_peers_survives_the_death_of_its_receiver_at_each_step() {
     die_at_each_step(&Scenario {
         name: "snapshot, behind a merge",
-        prepare: merged_without_the_third,
+        prepare: || {
+            let mut cluster = merged_without_the_third();
+            // The leader tries at once when a suspected store returns. Otherwise its pauses last seconds by now.
+            cluster.pass(Duration::from_secs(1));
+            cluster
+        },
         begin: |cluster| cluster.heal(THIRD),
         dies: THIRD,
         check: check_one_region,

@@ -110,7 +110,7 @@ fn a_replica_answers_without_its_leader_once_it_has_what_the_client_has_seen() {
     assert_eq!(question_count(&cluster), 0);
 
     // A replica that hears of no commit is behind. Its answer would be old, so it waits, and then refuses.
-    cluster.cut(THIRD);
+    cluster.hang(THIRD, "raft-0");
     let token = put(&mut cluster, RegionId::FIRST, "a", "2");
     let since = cluster.now();
     assert_eq!(
@@ -126,7 +126,7 @@ fn a_replica_answers_without_its_leader_once_it_has_what_the_client_has_seen() {
         "a",
         ReplicaRead { token: Some(token), staleness_max: None },
     );
-    cluster.heal(THIRD);
+    cluster.resume(THIRD, "raft-0");
     assert_eq!(
         cluster.finish(pending).map(|(answer, _)| answer),
         value("2"),

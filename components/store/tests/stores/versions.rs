@@ -28,7 +28,7 @@ fn version_of_put(cluster: &mut Cluster, key: &str) -> Option<ClusterVersion> {
 #[test]
 fn a_leader_writes_its_own_version_and_followers_take_any_that_they_know() {
     let [first, second, _] = STORES;
-    let mut cluster = Cluster::with_stores(3);
+    let mut cluster = Cluster::at_version(ClusterVersion::FIRST, 3);
     cluster.grow_to_three_voters();
     assert_eq!(version_of_put(&mut cluster, "a"), Some(ClusterVersion::FIRST));
 
@@ -49,10 +49,9 @@ fn a_leader_writes_its_own_version_and_followers_take_any_that_they_know() {
 
 #[test]
 fn the_empty_key_needs_version_4_and_reaches_new_replicas() {
-    let mut cluster = Cluster::with_stores(3);
+    let mut cluster = Cluster::at_version(ClusterVersion::FIRST, 3);
     for (version, is_taken) in [(3, false), (4, true)] {
-        STORES.into_iter().for_each(|id| cluster.store(id).raise_version(ClusterVersion(version)));
-        cluster.settle();
+        cluster.upgrade(ClusterVersion(version));
         assert_eq!(cluster.put_to(RegionId::FIRST, "", "value").is_ok(), is_taken);
     }
     cluster.grow_to_three_voters();

@@ -17,7 +17,7 @@ use std::{
 use actor::{ActorId, Clock, Runnable, Scheduler};
 use engine::{KvEngine, LogEngine, mem::MemDisk};
 use store::{Config, Lane, PlacementClient, Ports, Store, StoreMessage, bootstrap};
-use types::{ClusterId, Instant, StoreId};
+use types::{ClusterId, ClusterVersion, Instant, StoreId};
 
 use self::{
     network::{Alters, Frame, Loses, Wire},
@@ -70,6 +70,8 @@ pub(crate) struct Cluster {
     /// The size above which a region is split, or zero for no limit.
     region_split_bytes: u64,
     memory_limit_bytes: u64,
+    /// The version with which a new store begins.
+    first_version: ClusterVersion,
     /// Election timeouts of stores that do not have the default.
     election_timeouts: BTreeMap<StoreId, Duration>,
     /// Errors with which the wall clocks of stores start, in milliseconds.
@@ -98,9 +100,14 @@ impl Scheduler for Unscheduled {
 }
 
 impl Cluster {
-    /// Starts `count` stores. The first one bootstraps the cluster and leads its regions.
+    /// Starts `count` stores at the latest version. The first one bootstraps the cluster and leads its regions.
     pub(crate) fn with_stores(count: u64) -> Cluster {
         Cluster::with_stores_that_split(count, 0)
+    }
+
+    /// Starts `count` stores at a version, for a test of its rules or of an upgrade.
+    pub(crate) fn at_version(first_version: ClusterVersion, count: u64) -> Cluster {
+        Cluster { first_version, ..Cluster::empty() }.with_started(count)
     }
 
     /// Starts `count` stores that report regions with more than `region_split_bytes` bytes. Zero means no limit.
@@ -110,7 +117,11 @@ impl Cluster {
 
     /// Starts one store with memory for thousands of writes.
     pub(crate) fn with_much_memory() -> Cluster {
-        Cluster { memory_limit_bytes: 64 * LEDGER_BYTES, ..Cluster::empty() }.with_started(1)
+        Cluster::with_much_memory_at(ClusterVersion::LATEST)
+    }
+
+    pub(crate) fn with_much_memory_at(first_version: ClusterVersion) -> Cluster {
+        Cluster { first_version, memory_limit_bytes: 64 * LEDGER_BYTES, ..Cluster::empty() }.with_started(1)
     }
 
     fn with_started(self, count: u64) -> Cluster {
@@ -139,6 +150,9 @@ impl Cluster {
             fuse: Arc::clone(&fuse),
         });
         let opened = Arc::default();
+        if log.ident().expect("memory does not fail").is_none() {
+            store::version::save(&*log, self.first_version).expect("memory does not fail");
+        }
         if id == StoreId(bootstrap::FIRST_ID) {
             bootstrap::init(&*log, CLUSTER, id).expect("memory does not fail");
         } else {
@@ -175,6 +189,12 @@ impl Cluster {
         let (store, actors) = Store::open(config, ident, ports, ActorId(0)).expect("the store opens");
         assert!(opened.set(store.clone()).is_ok(), "a wire has one sender");
         self.stores.insert(id, Running { store, disk, log, kv, actors, clock, fuse });
+    }
+
+    /// Makes a higher version active on all stores.
+    pub(crate) fn upgrade(&mut self, version: ClusterVersion) {
+        self.stores.values().for_each(|running| running.store.raise_version(version));
+        self.settle();
     }
 
     /// Kills a store and starts it again.
@@ -253,6 +273,7 @@ impl Cluster {
             is_forgetful: false,
             region_split_bytes: 0,
             memory_limit_bytes: LEDGER_BYTES,
+            first_version: ClusterVersion::LATEST,
             election_timeouts: BTreeMap::new(),
             wall_errors_ms: BTreeMap::new(),
             sent: Vec::new(),
@@ -378,7 +399,9 @@ impl Cluster {
     /// Starts a killed store again.
     pub(crate) fn revive(&mut self, id: StoreId, disk: MemDisk) {
         self.start(id, disk);
-        self.stores[&id].store.set_stores(STORES.to_vec());
+        self.stores[&id]
+            .store
+            .set_stores(BTreeSet::from_iter(STORES.into_iter().chain(self.stores())).into_iter().collect());
     }
 
     /// Lets time pass while a store does nothing. Messages to it wait.

@@ -4,7 +4,7 @@ use store::AdminAction;
 use types::{KeyRange, PeerId};
 
 use super::*;
-use crate::{CHILD, clocks::activate, cluster::led_on, get, value};
+use crate::{CHILD, cluster::led_on, get, value};
 
 #[test]
 fn a_leader_that_is_cut_off_loses_its_lease_before_another_is_elected() {
@@ -200,7 +200,7 @@ fn a_region_that_sleeps_by_agreement_gets_a_lease_when_the_version_rises() {
     let mut cluster = three_voters(ClusterVersion(2));
     cluster.pass(millis(10_000));
     assert!(status(&cluster, FIRST).is_asleep && !has_lease(&cluster, FIRST, RegionId::FIRST));
-    activate(&mut cluster, ClusterVersion::LATEST);
+    cluster.upgrade(ClusterVersion::LATEST);
     cluster.pass(millis(10_000));
     assert!(status(&cluster, FIRST).is_asleep && has_lease(&cluster, FIRST, RegionId::FIRST));
     assert_eq!(STORES.map(|store| cluster.deadline(store, "raft-0")), [None; 3]);

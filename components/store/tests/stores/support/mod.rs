@@ -116,7 +116,6 @@ fn third_votes(cluster: &mut Cluster) -> bool {
 /// Returns five stores whose region has voters on the first `voter_count`, and is led on the first.
 fn among_five(voter_count: usize) -> Cluster {
     let mut cluster = Cluster::with_stores(5);
-    cluster.stores().into_iter().for_each(|id| cluster.store(id).raise_version(ClusterVersion::LATEST));
     cluster.advance(millis(500));
     let ids = [status(&cluster, FIRST).peer.id.0, 2_001, 2_002, 2_003, 2_004];
     cluster.set_peers(FIRST, 1, &Vec::from_iter(ids.into_iter().zip(cluster.stores()).take(voter_count)));

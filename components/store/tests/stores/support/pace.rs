@@ -22,8 +22,7 @@ fn count_heartbeats(cluster: &mut Cluster, seconds: u64) -> u64 {
 
 /// Returns three stores of which only the first has regions.
 fn unrelated(version: ClusterVersion) -> Cluster {
-    let mut cluster = Cluster::with_stores(3);
-    STORES.iter().for_each(|store| cluster.store(*store).raise_version(version));
+    let mut cluster = Cluster::at_version(version, 3);
     cluster.advance(millis(5_000));
     cluster
 }

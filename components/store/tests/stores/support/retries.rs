@@ -91,7 +91,6 @@ fn new_leaders_whose_followers_are_full_send_nothing_until_these_have_space() {
 #[test]
 fn a_region_that_stays_too_large_sends_nothing() {
     let mut cluster = Cluster::with_stores_that_split(3, 900);
-    cluster.stores().into_iter().for_each(|id| cluster.store(id).raise_version(ClusterVersion::LATEST));
     cluster.advance(millis(3_000));
     cluster.grow_to_three_voters();
     for key in ["a", "b", "c", "d"] {

@@ -67,9 +67,9 @@ fn the_largest_batch_of_a_stock_client_may_have_the_longest_primary() {
 
 #[test]
 fn one_phase_replaces_any_amount_of_values_of_version_2() {
-    let (mut cluster, names) = (known_at(Cluster::with_much_memory(), ClusterVersion(2)), numbered(20));
+    let (mut cluster, names) = (known(Cluster::with_much_memory_at(ClusterVersion(2))), numbered(20));
     names.iter().for_each(|name| put_mebibyte(&mut cluster, name));
-    cluster = known(cluster);
+    cluster.upgrade(ClusterVersion::LATEST);
     let request = Prewrite { is_one_phase: true, ..of_all(20, &names, MutationKind::Delete) };
     let committed = TxnOutcome::Prewritten { min_commit_ts: Timestamp::ZERO, commit_ts: Timestamp(21) };
     assert_eq!(outcome(&mut cluster, TxnCommand::Prewrite(request)), committed);
@@ -94,7 +94,7 @@ fn the_answers_of_one_entry_are_bounded() {
 
 #[test]
 fn the_deletions_that_a_scan_has_passed_are_archived_once_and_from_version_3_on() {
-    let mut cluster = known_at(Cluster::with_much_memory(), ClusterVersion(2));
+    let mut cluster = known(Cluster::with_much_memory_at(ClusterVersion(2)));
     for (start_ts, kind) in [(20, MutationKind::Put), (30, MutationKind::Delete)] {
         outcome(
             &mut cluster,
@@ -102,7 +102,7 @@ fn the_deletions_that_a_scan_has_passed_are_archived_once_and_from_version_3_on(
         );
     }
     for (version, entry_count) in [(2, 0), (3, 1), (3, 0)] {
-        cluster = known_at(cluster, ClusterVersion(version));
+        cluster.upgrade(ClusterVersion(version));
         let before = cluster.last_index(FIRST);
         assert_eq!([scan(25), scan(40)].map(|query| count(cluster.read(FIRST, query))), [100, 0]);
         cluster.pass(Duration::from_secs(5));
@@ -150,7 +150,7 @@ fn a_full_disk_takes_deletions_and_leaves_room_to_finish_them() {
 
 #[test]
 fn a_follower_writes_small_entries_that_move_much_in_many_batches() {
-    let mut cluster = known_at(Cluster::with_stores(3), ClusterVersion(2));
+    let mut cluster = known(Cluster::at_version(ClusterVersion(2), 3));
     cluster.grow_to_three_voters();
     let mut first = Prewrite { is_one_phase: true, ..prewrite(5, &["a"]) };
     first.mutations[0].value = vec![7; 256 << 10].into();

@@ -151,7 +151,7 @@ fn a_follower_that_has_not_heard_of_the_safe_point_refuses_collected_versions() 
 
 #[test]
 fn a_follower_sends_no_barrier_before_it_knows_of_the_upgrade() {
-    let mut cluster = known_at(Cluster::with_stores(3), ClusterVersion(3));
+    let mut cluster = known(Cluster::at_version(ClusterVersion(3), 3));
     cluster.grow_to_three_voters();
     assert_redirected(cluster.read_replica(SECOND, get("a", 100)));
     assert_eq!(barrier_messages(&cluster), []);

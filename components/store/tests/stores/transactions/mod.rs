@@ -26,20 +26,9 @@ use crate::{
 const SECOND: StoreId = StoreId(1_001);
 const KNOWN: u64 = 1 << 30;
 
-pub(crate) fn upgraded(mut cluster: Cluster) -> Cluster {
-    cluster.stores().into_iter().for_each(|id| cluster.store(id).raise_version(ClusterVersion::LATEST));
-    cluster.settle();
-    cluster
-}
-
 /// Returns stores that know placement to have given out all timestamps up to [`KNOWN`].
-fn known(cluster: Cluster) -> Cluster {
-    known_at(cluster, ClusterVersion::LATEST)
-}
-
-fn known_at(mut cluster: Cluster, version: ClusterVersion) -> Cluster {
+fn known(mut cluster: Cluster) -> Cluster {
     for id in cluster.stores() {
-        cluster.store(id).raise_version(version);
         cluster.store(id).note_timestamp(KNOWN);
     }
     cluster.settle();
@@ -162,7 +151,7 @@ fn commit_at_once(cluster: &mut Cluster, region_id: RegionId, name: &str, newest
 
 #[test]
 fn the_first_version_names_the_next_step() {
-    let mut cluster = Cluster::with_stores(1);
+    let mut cluster = Cluster::at_version(ClusterVersion::FIRST, 1);
     for error in
         [run(&mut cluster, one_phase("a")).unwrap_err(), cluster.read(FIRST, get("a", 9)).unwrap_err()]
     {
@@ -364,7 +353,7 @@ fn a_transaction_is_whole_after_a_death_at_each_write_of_its_store() {
 
 #[test]
 fn a_commit_of_large_values_takes_many_entries() {
-    let mut cluster = known_at(Cluster::with_much_memory(), ClusterVersion(2));
+    let mut cluster = known(Cluster::with_much_memory_at(ClusterVersion(2)));
     let names: Vec<_> = (0..script::by_tier(40, 200)).map(|at| format!("{at:03}")).collect();
     let names: Vec<_> = names.iter().map(String::as_str).collect();
     for name in &names {

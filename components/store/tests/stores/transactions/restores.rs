@@ -6,13 +6,13 @@ use types::{
     txn::{TxnCommand, TxnOutcome},
 };
 
-use super::{commit, key, known_at, outcome, prewrite, run};
+use super::{commit, key, known, outcome, prewrite, run};
 use crate::{FIRST, cluster::Cluster};
 
 #[test]
 fn only_the_owner_of_a_restore_ends_older_transactions_and_from_version_4_on() {
     for (version, owner, is_ended) in [(4, 50, true), (3, 50, false), (4, 0, false), (4, u64::MAX, false)] {
-        let mut cluster = known_at(Cluster::with_stores(1), ClusterVersion(version));
+        let mut cluster = known(Cluster::at_version(ClusterVersion(version), 1));
         outcome(&mut cluster, TxnCommand::Prewrite(prewrite(20, &["a"])));
         let range = KeyRange::new(key("m"), "");
         let fence = Request::from(Command::Fence { range: range.clone(), least_owner: 50 });

@@ -6,7 +6,7 @@ use types::feed::{JournalCall, JournalStep};
 use super::*;
 
 fn with_regions(count: u64) -> (Cluster, Vec<RegionId>) {
-    let mut cluster = upgraded(Cluster::with_much_memory());
+    let mut cluster = Cluster::with_much_memory();
     let regions = cluster.split_into(FIRST, count);
     set_time(&cluster, 0);
     set_feed(&cluster, KeyRange::ALL);

@@ -19,7 +19,6 @@ use crate::{
     CHILD, FIRST,
     cluster::{Cluster, Pending, STORES, led_on},
     merges::{merge_of, two_regions},
-    transactions::upgraded,
 };
 
 const FEED: u64 = 5;
@@ -27,7 +26,7 @@ const SECOND: Duration = Duration::from_secs(1);
 
 /// Returns two regions, divided at "m" and led by different stores.
 fn without_feed() -> Cluster {
-    let cluster = upgraded(two_regions(STORES[1]));
+    let cluster = two_regions(STORES[1]);
     set_time(&cluster, 0);
     cluster
 }
@@ -165,7 +164,7 @@ fn a_watch_gets_effects_and_not_requests() {
 
 #[test]
 fn the_journal_outlives_a_snapshot_lost_power_and_a_split() {
-    let mut cluster = upgraded(Cluster::with_stores(3));
+    let mut cluster = Cluster::with_stores(3);
     set_time(&cluster, 0);
     set_feed(&cluster, KeyRange::ALL);
     let mut consumer = Consumer::begin(&mut cluster, KeyRange::new("x", ""));
