@@ -183,7 +183,7 @@ fn a_snapshot_keeps_the_values_that_a_wrong_time_hides() {
 #[test]
 fn a_get_does_not_miss_a_lock_whose_renewal_then_succeeds() {
     for version in [ClusterVersion::FIRST, ClusterVersion::LATEST] {
-        let mut cluster = three_voters(version);
+        let mut cluster = Cluster::three_voters_with_leases(version);
         put_for(&mut cluster, "lock", 1);
         cluster.advance(Duration::from_millis(900));
         put_for(&mut cluster, "awake", 0);

@@ -197,7 +197,9 @@ fn a_value_that_is_written_after_a_long_silence_lives_as_long_as_it_should() {
 /// A hypervisor pauses the machine. None of the machine's clocks shows the pause, but the heartbeats of other stores do.
 #[test]
 fn a_lease_ends_with_a_pause_that_no_clock_of_the_machine_shows() {
-    let mut cluster = three_voters();
+    let mut cluster = Cluster::three_voters_with_leases(types::ClusterVersion::LATEST);
+    assert_eq!(cluster.put(FIRST, "a", "1"), Ok(Outcome::Done));
+    cluster.advance(Duration::from_millis(200));
     assert_eq!(cluster.read(FIRST, get("a")), value("1"));
     // Messages of other leaders arrive late.
     cluster.lose(|_, to, message| to == FIRST && matches!(message, StoreMessage::Raft(_)));

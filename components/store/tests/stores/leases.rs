@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use types::{Outcome, RegionId, StoreId};
+use types::{ClusterVersion, Outcome, RegionId, StoreId};
 
 use crate::{
     CHILD, FIRST,
@@ -14,8 +14,7 @@ use crate::{
 const OTHERS: [StoreId; 2] = [StoreId(1_001), StoreId(1_002)];
 
 fn three_voters_with(key: &'static str, text: &'static str) -> Cluster {
-    let mut cluster = Cluster::with_stores(3);
-    cluster.grow_to_three_voters();
+    let mut cluster = Cluster::three_voters_with_leases(ClusterVersion::LATEST);
     assert_eq!(cluster.put(FIRST, key, text), Ok(Outcome::Done));
     cluster.advance(Duration::from_millis(200));
     cluster
@@ -23,7 +22,12 @@ fn three_voters_with(key: &'static str, text: &'static str) -> Cluster {
 
 #[test]
 fn a_read_waits_until_what_was_committed_at_its_arrival_is_applied() {
-    let mut cluster = three_voters_with("a", "1");
+    let mut confirming = Cluster::with_stores(3);
+    confirming.grow_to_three_voters();
+    [confirming, three_voters_with("a", "1")].into_iter().for_each(read_behind_a_hanging_applier);
+}
+
+fn read_behind_a_hanging_applier(mut cluster: Cluster) {
     for actor in ["apply-0", "apply-1"] {
         cluster.hang(FIRST, actor);
     }

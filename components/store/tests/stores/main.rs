@@ -215,7 +215,7 @@ fn a_peer_whose_removal_is_under_way_is_not_added_again() {
 }
 
 #[test]
-fn gets_of_a_hot_key_append_nothing_and_send_nothing() {
+fn gets_of_a_hot_key_append_nothing_and_send_no_raft_message() {
     let mut cluster = Cluster::with_stores(3);
     cluster.grow_to_three_voters();
     assert_eq!(cluster.put(FIRST, "hot", "1"), Ok(Outcome::Done));
@@ -227,7 +227,7 @@ fn gets_of_a_hot_key_append_nothing_and_send_nothing() {
     }
     assert_eq!(cluster.last_index(FIRST), last, "a read appends nothing");
     let raft = cluster.sent.iter().filter(|(_, message)| matches!(message, StoreMessage::Raft(_))).count();
-    assert_eq!(raft, 0, "a read under a lease asks nobody");
+    assert_eq!(raft, 0, "a read involves no peer");
 }
 
 #[test]

@@ -72,6 +72,7 @@ pub(crate) struct Cluster {
     memory_limit_bytes: u64,
     /// The version with which a new store begins.
     first_version: ClusterVersion,
+    has_lease_reads: bool,
     /// Election timeouts of stores that do not have the default.
     election_timeouts: BTreeMap<StoreId, Duration>,
     /// Errors with which the wall clocks of stores start, in milliseconds.
@@ -108,6 +109,14 @@ impl Cluster {
     /// Starts `count` stores at a version, for a test of its rules or of an upgrade.
     pub(crate) fn at_version(first_version: ClusterVersion, count: u64) -> Cluster {
         Cluster { first_version, ..Cluster::empty() }.with_started(count)
+    }
+
+    /// Starts three stores with `lease_reads`, and gives the first region a voter on each.
+    pub(crate) fn three_voters_with_leases(first_version: ClusterVersion) -> Cluster {
+        let mut cluster =
+            Cluster { first_version, has_lease_reads: true, ..Cluster::empty() }.with_started(3);
+        cluster.grow_to_three_voters();
+        cluster
     }
 
     /// Starts `count` stores that report regions with more than `region_split_bytes` bytes. Zero means no limit.
@@ -166,6 +175,7 @@ impl Cluster {
             log_kept_entries: 10,
             log_lag_entries_max: 50,
             flush_bytes: 1,
+            has_lease_reads: self.has_lease_reads,
             memory_limit_bytes: self.memory_limit_bytes,
             region_split_bytes: self.region_split_bytes,
             election_timeout: self.election_timeouts.get(&id).copied().unwrap_or(default.election_timeout),
@@ -274,6 +284,7 @@ impl Cluster {
             region_split_bytes: 0,
             memory_limit_bytes: LEDGER_BYTES,
             first_version: ClusterVersion::LATEST,
+            has_lease_reads: Config::default().has_lease_reads,
             election_timeouts: BTreeMap::new(),
             wall_errors_ms: BTreeMap::new(),
             sent: Vec::new(),

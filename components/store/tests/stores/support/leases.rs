@@ -169,7 +169,7 @@ fn a_child_has_no_lease_until_its_own_followers_have_answered() {
 
 #[test]
 fn support_gives_no_lease_after_the_monotonic_clock_has_stood_still() {
-    let mut cluster = fortified();
+    let mut cluster = put_to_sleep(Cluster::three_voters_with_leases(ClusterVersion::LATEST));
     cluster.cut(FIRST);
     cluster.stall(FIRST, millis(2_000));
     cluster.parts(FIRST).1.miss(millis(2_000));

@@ -30,7 +30,10 @@ const fn millis(count: u64) -> Duration {
 /// Returns three stores whose region sleeps, led on the first, with the value 1 in key a. The next comparison of the followers is
 /// nine seconds away.
 fn fortified() -> Cluster {
-    let mut cluster = three_voters(ClusterVersion::LATEST);
+    put_to_sleep(three_voters(ClusterVersion::LATEST))
+}
+
+fn put_to_sleep(mut cluster: Cluster) -> Cluster {
     assert_eq!(cluster.put(FIRST, "a", "1"), Ok(Outcome::Done));
     cluster.pass(millis(14_000));
     assert!(STORES.iter().all(|store| status(&cluster, *store).is_asleep));
