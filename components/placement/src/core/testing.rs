@@ -3,18 +3,31 @@
 use std::{collections::BTreeMap, ops::Bound};
 
 use bytes::Bytes;
-use types::{ClusterId, ClusterVersion, Condition, KeyMode, PlacementTxn, StoreRecord, Term};
+use types::{
+    ClusterId, ClusterVersion, Condition, Incarnation, KeyMode, PlacementTxn, StoreId, StoreRecord, Term,
+};
 
 use super::state::identity::Identity;
 
-pub(crate) fn identity(record: StoreRecord, seed: u64) -> Identity {
-    Identity {
-        cluster_id: ClusterId(9),
-        key_mode: KeyMode::Raw,
-        version: ClusterVersion::FIRST,
-        record,
-        seed,
+/// Returns the record of a store whose binary and directory have the latest version.
+pub(crate) fn record(id: u64) -> StoreRecord {
+    record_at(ClusterVersion::LATEST, id)
+}
+
+pub(crate) fn record_at(version: ClusterVersion, id: u64) -> StoreRecord {
+    StoreRecord {
+        id: StoreId(id),
+        address: format!("store-{id}:1"),
+        incarnation: Incarnation(1),
+        cluster_version_max: version,
+        data_format: version,
+        ..StoreRecord::default()
     }
+}
+
+/// Returns the identity of a store that has saved the version of its directory.
+pub(crate) fn identity(record: StoreRecord, seed: u64) -> Identity {
+    Identity { cluster_id: ClusterId(9), key_mode: KeyMode::Raw, version: record.data_format, record, seed }
 }
 
 /// The placement group: its rows, and the term in which it is led.

@@ -28,7 +28,7 @@ use super::{
     leader::{self, PlacementLeader, Tag},
     limits::CALL_DEADLINE,
     state::rows::Row,
-    testing::{Group, identity},
+    testing::{Group, identity, record},
 };
 
 /// The number of histories, each with its own seed.
@@ -109,10 +109,6 @@ impl Locals for Here {
 fn first(id: RegionId) -> Region {
     let peer = PeerIdentity { id: PeerId(2_000 + id.0), store_id: StoreId(STORES[0]), role: PeerRole::Voter };
     Region { id, range: KeyRange::ALL, epoch: Epoch::FIRST, peers: vec![peer] }
-}
-
-fn record(id: u64) -> StoreRecord {
-    StoreRecord { id: StoreId(id), address: format!("store-{id}:1"), ..StoreRecord::default() }
 }
 
 impl World {
@@ -378,7 +374,7 @@ impl World {
             6 => ScanRegions::of(KeyRange::ALL).into(),
             _ => {
                 let address = format!("new-{}:1", self.random.below(5));
-                let record = StoreRecord { address, registration_nonce: 77, ..StoreRecord::default() };
+                let record = StoreRecord { address, registration_nonce: 77, ..record(0) };
                 RegisterStore { record }.into()
             }
         }

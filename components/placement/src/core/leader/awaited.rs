@@ -71,7 +71,8 @@ mod tests {
             protocol::Request,
             request::{FindRegion, LookUp},
         },
-        leader::tests::{begun, first, record, voter, with},
+        leader::tests::{begun, first, voter, with},
+        testing::record,
     };
 
     fn wait_for(region_id: u64, version: Option<u64>) -> Request {

@@ -162,10 +162,10 @@ fn clients_never_see_the_placement_group() {
 #[test]
 fn no_request_to_finalize_leaves_while_the_address_book_has_an_old_binary() {
     let mut bench = Bench::new();
-    let version = types::ClusterVersion(2);
+    let version = types::ClusterVersion(types::ClusterVersion::LATEST.0 + 1);
     let (answer, sent) = bench.call(crate::FinalizeUpgrade { version, author: String::new() });
     assert!(sent.is_none());
     assert_eq!(calls_of(bench.pass(CALL_DEADLINE)), []);
     let refusal = bench.answer_of(&answer).unwrap().unwrap_err().to_string();
-    assert!(refusal.contains("no report that store 1 supports version 2"), "{refusal}");
+    assert!(refusal.contains(&format!("no report that store 1 supports version {version}")), "{refusal}");
 }

@@ -31,7 +31,7 @@ use crate::core::{
         CALL_DEADLINE, CALL_RESEND_AFTER, HEARTBEAT_INTERVAL, PLACEMENT_LEADER_TERM_KEPT, REPORT_REGIONS_MAX,
         REPORT_RESEND_AFTER, SCAN_PAGE_REGIONS,
     },
-    testing::identity,
+    testing::{identity, record},
 };
 
 /// This store's regions. A test and its agent share them.
@@ -256,10 +256,6 @@ fn reports_of(sent: Vec<(StoreId, u64, Message)>) -> Vec<(u64, StoreReport)> {
         Message::ToLeader(Request::Report(report)) => Some((id, *report)),
     };
     sent.into_iter().filter_map(report).collect()
-}
-
-pub(super) fn record(id: u64) -> StoreRecord {
-    StoreRecord { id: StoreId(id), address: format!("store-{id}:1"), ..StoreRecord::default() }
 }
 
 pub(super) fn peer(region_id: u64) -> PeerIdentity {

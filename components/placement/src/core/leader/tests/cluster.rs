@@ -42,12 +42,17 @@ pub(super) struct Store {
 impl Cluster {
     /// Returns a cluster as `init` makes it on store `a`.
     pub(super) fn bootstrapped() -> Cluster {
-        let (bench, group) = begun();
+        Cluster::at_version(ClusterVersion::LATEST)
+    }
+
+    pub(super) fn at_version(version: ClusterVersion) -> Cluster {
+        let (bench, group) = begun_at(version);
         let (a, ids) = (bench.store_id, [1, 2].map(RegionId));
         Cluster {
             bench,
             group,
-            stores: [(a, Store { name: "a".to_owned(), record: record(a.0), report_count: 0 })].into(),
+            stores: [(a, Store { name: "a".to_owned(), record: record_at(version, a.0), report_count: 0 })]
+                .into(),
             regions: ids.map(|id| (id, first(id.0))).into(),
             leaders: ids.map(|id| (id, a)).into(),
             silent: Vec::new(),
@@ -88,16 +93,20 @@ impl Cluster {
     pub(super) fn register(&mut self, name: &str) -> Result<StoreId, Error> {
         let before = self.stores.values().find(|store| name.starts_with(&store.name));
         let address = before.map_or_else(|| format!("{name}:1"), |store| store.record.address.clone());
+        self.register_at(name, address)
+    }
+
+    pub(super) fn register_at(&mut self, name: &str, address: String) -> Result<StoreId, Error> {
         let nonce = u64::from_str_radix(name, 36).unwrap();
         let id = self.bench.register(&mut self.group, &address, nonce)?;
-        let record = StoreRecord { address, ..record(id.0) };
+        let record = StoreRecord { address, ..record_at(self.bench.first_version, id.0) };
         self.stores.entry(id).or_insert_with(|| Store { name: name.to_owned(), record, report_count: 0 });
         Ok(id)
     }
 
     /// Replaces the placement leader by one that knows only the rows.
     pub(super) fn replace_placement_leader(&mut self) {
-        self.bench = Bench { now: self.bench.now, ..Bench::new(1_000) };
+        self.bench = Bench { now: self.bench.now, ..Bench::at_version(self.bench.first_version, 1_000) };
         self.bench.lead(&mut self.group);
         self.received.clear();
         self.stores.values_mut().for_each(|store| store.report_count = 0);

@@ -16,8 +16,8 @@ mod upgrade;
 use std::{collections::BTreeMap, time::Duration};
 
 use types::{
-    ClusterId, Epoch, Incarnation, KeyRange, LeaderReport, PeerId, PeerIdentity, PeerRole, RegionId,
-    RegionRoute, RegionSize, StoreLoad, StoreRecord, WallTime,
+    ClusterId, ClusterVersion, Epoch, Incarnation, KeyRange, LeaderReport, PeerId, PeerIdentity, PeerRole,
+    RegionId, RegionRoute, RegionSize, StoreLoad, StoreRecord, WallTime,
 };
 
 use super::*;
@@ -32,7 +32,7 @@ use crate::core::{
     },
     limits::STORE_LIVE_WITHIN,
     state::rows::RowKey,
-    testing::{Group, identity},
+    testing::{Group, identity, record, record_at},
 };
 
 /// The store that begins each cluster, and makes the calls.
@@ -43,6 +43,8 @@ pub(super) struct Bench {
     pub(super) placement_leader: PlacementLeader,
     pub(super) now: Now,
     store_id: StoreId,
+    /// The version with which the cluster and its stores begin.
+    first_version: ClusterVersion,
     request_id: u64,
     answers: BTreeMap<u64, Response>,
     pub(super) goals: Vec<(StoreId, RegionGoal)>,
@@ -53,8 +55,13 @@ pub(super) struct Bench {
 
 impl Bench {
     pub(super) fn new(store_id: u64) -> Bench {
+        Bench::at_version(ClusterVersion::LATEST, store_id)
+    }
+
+    fn at_version(first_version: ClusterVersion, store_id: u64) -> Bench {
         Bench {
-            placement_leader: PlacementLeader::new(identity(record(store_id), 3), u64::MAX),
+            placement_leader: PlacementLeader::new(identity(record_at(first_version, store_id), 3), u64::MAX),
+            first_version,
             now: Now { monotonic: Instant::from_millis(1), wall: WallTime(1_000_000) },
             store_id: StoreId(store_id),
             request_id: 0,
@@ -171,7 +178,7 @@ impl Bench {
             id: StoreId(0),
             address: address.to_owned(),
             registration_nonce: nonce,
-            ..record(0)
+            ..record_at(self.first_version, 0)
         };
         let registered = self.call(group, RegisterStore { record })?;
         assert!(registered.stores.iter().any(|store| store.id == registered.store_id));
@@ -238,15 +245,6 @@ impl Bench {
     }
 }
 
-pub(super) fn record(id: u64) -> StoreRecord {
-    StoreRecord {
-        id: StoreId(id),
-        address: format!("store-{id}:1"),
-        incarnation: Incarnation(1),
-        ..StoreRecord::default()
-    }
-}
-
 pub(super) fn voter(id: u64, store_id: u64) -> PeerIdentity {
     PeerIdentity { id: PeerId(id), store_id: StoreId(store_id), role: PeerRole::Voter }
 }
@@ -268,7 +266,11 @@ pub(super) fn with(region: &Region, start_key: &'static str, end_key: &'static s
 
 /// Returns a placement leader that has begun a cluster.
 pub(super) fn begun() -> (Bench, Group) {
-    let (mut bench, mut group) = (Bench::new(1_000), Group::default());
+    begun_at(ClusterVersion::LATEST)
+}
+
+fn begun_at(version: ClusterVersion) -> (Bench, Group) {
+    let (mut bench, mut group) = (Bench::at_version(version, 1_000), Group::default());
     bench.lead(&mut group);
     (bench, group)
 }

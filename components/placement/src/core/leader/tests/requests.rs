@@ -1,6 +1,6 @@
 //! The ids, bounds and commits of requests, which scripts do not show.
 
-use types::{ClusterVersion, StoreState};
+use types::StoreState;
 
 use super::{cluster::Cluster, *};
 use crate::core::{
@@ -41,7 +41,7 @@ fn a_change_has_one_name_and_one_outcome() {
     let request = ChangeRequest { change_id, ..moving(&cluster) };
     assert_eq!(cluster.call(request.clone()), Ok(change_id));
     assert_eq!(cluster.call(request.clone()), Ok(change_id), "the request came twice");
-    let stage = "new replicas are being added".to_owned();
+    let stage = "the replicas are being compared".to_owned();
     let changing = Error::Changing { region_id: RegionId(2), operation_id: change_id, stage };
     assert_eq!(cluster.run("add 2 d"), Err(changing));
     cluster.run("obey; lose-goals").unwrap();
@@ -117,7 +117,12 @@ fn stores_that_never_report_are_few_and_forgotten() {
     let mut cluster = after("cluster");
     let register = |cluster: &mut Cluster, number: u64| {
         let address = format!("never-{number}:1");
-        let record = StoreRecord { address, registration_nonce: 1_000 + number, ..StoreRecord::default() };
+        let record = StoreRecord {
+            address,
+            registration_nonce: 1_000 + number,
+            incarnation: Incarnation(0),
+            ..record(0)
+        };
         Ok(cluster.call(RegisterStore { record })?.store_id)
     };
     let count = STORES_UNHEARD_MAX as u64;
@@ -135,9 +140,9 @@ fn only_members_change_the_cluster_and_the_placement_leader_records_which_one_as
     let (member, removed) = (cluster.store_id("b"), StoreId(98));
     cluster.call(RetireLostStore { store_id: removed }).unwrap();
     let operation_id = cluster.bench.ids(&mut cluster.group, 1);
-    let record = StoreRecord { address: "new:1".to_owned(), registration_nonce: 9, ..StoreRecord::default() };
+    let record = StoreRecord { address: "new:1".to_owned(), registration_nonce: 9, ..record(0) };
     let changes: [LeaderCall; 8] = [
-        FinalizeUpgrade { version: ClusterVersion::FIRST, author: "ada".to_owned() }.into(),
+        FinalizeUpgrade { version: ClusterVersion::LATEST, author: "ada".to_owned() }.into(),
         ChangeRequest { change_id: operation_id, ..moving(&cluster) }.into(),
         CancelOperation { operation_id }.into(),
         scatter([3], "g").into(),

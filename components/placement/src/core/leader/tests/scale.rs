@@ -10,7 +10,7 @@
 
 use std::{collections::BTreeSet, mem::take};
 
-use types::{ClusterVersion, Digest, Index, StoreState};
+use types::{Digest, Index, StoreState};
 
 use super::*;
 use crate::core::{
@@ -81,7 +81,11 @@ fn draw(seed: u64, end: u64) -> u64 {
 impl Fleet {
     /// Returns a cluster at rest. Its regions have from 32 to 96 MiB, and lie in three zones each.
     fn new(store_count: u64, region_count: u64) -> Fleet {
-        let (bench, group) = begun();
+        Fleet::at_version(ClusterVersion::LATEST, store_count, region_count)
+    }
+
+    fn at_version(version: ClusterVersion, store_count: u64, region_count: u64) -> Fleet {
+        let (bench, group) = begun_at(version);
         let (stores, regions, starts) = Default::default();
         let (second, changed_at, moved_at, moved_bytes, looks) = Default::default();
         let mut fleet = Fleet {
@@ -283,12 +287,6 @@ impl Fleet {
         self.settings().auto_region_bytes.max(RegionSize::AUTO_MIN.size_bytes)
     }
 
-    /// Activates the latest version, and lets regions merge after seconds without use.
-    fn upgrade(&mut self) {
-        let settings = self.settings();
-        (settings.cluster_version, settings.merge_after) = (ClusterVersion::LATEST, Duration::from_secs(10));
-    }
-
     /// Scales the data of every region, and splits those above the limit. Returns the number of splits.
     fn resize(&mut self, percent: u64) -> usize {
         let (limit, count) = (self.split_bytes(), self.regions.len());
@@ -307,9 +305,8 @@ impl Fleet {
 
     fn join(&mut self, count: u64) {
         for at in 0..count {
-            let (address, cluster_version_max) = (format!("new-{at}:1"), ClusterVersion::LATEST);
             let record =
-                StoreRecord { address, cluster_version_max, registration_nonce: 1 + at, ..record(0) };
+                StoreRecord { address: format!("new-{at}:1"), registration_nonce: 1 + at, ..record(0) };
             let id = self.bench.call(&mut self.group, RegisterStore { record }).unwrap().store_id;
             self.add_store(id.0);
         }
@@ -436,7 +433,7 @@ fn a_large_cluster_grows_loses_a_zone_and_follows_a_hot_spot() {
 fn the_region_size_follows_the_data_and_its_changes_split_nothing() {
     let store_count = if std::env::var_os("SCALE").is_some() { 100 } else { 5 };
     let mut fleet = Fleet::new(store_count, 20 * store_count);
-    fleet.upgrade();
+    fleet.settings().merge_after = Duration::from_secs(10);
     let mut sizes = Vec::new();
     while fleet.bytes_by_store().iter().sum::<u64>() / store_count < 1_000_000_000_000 {
         fleet.resize(105);
@@ -462,9 +459,10 @@ fn the_region_size_follows_the_data_and_its_changes_split_nothing() {
 fn an_upgrade_raises_the_region_size_and_changes_no_region() {
     let is_large = std::env::var_os("SCALE").is_some();
     let (region_count, mebibytes) = if is_large { (25_000, 3_072) } else { (1_000, 256) };
-    let mut fleet = Fleet::new(5, region_count);
+    let mut fleet = Fleet::at_version(ClusterVersion(3), 5, region_count);
     assert_eq!(fleet.split_bytes() >> 20, 96);
-    fleet.upgrade();
+    let settings = fleet.settings();
+    (settings.cluster_version, settings.merge_after) = (ClusterVersion::LATEST, Duration::from_secs(10));
     assert_eq!(fleet.come_to_rest("an upgrade", QUIET_SECONDS), 0);
     assert_eq!((fleet.split_bytes() >> 20, fleet.resize(200)), (mebibytes, 0));
 }

@@ -6,8 +6,10 @@
 //! Operations count from 1, in the order in which a story shows them. `;` separates commands on a line; a refusal ends the line.
 //!
 //! A story begins with `founded`, which is store `a` alone, with [`cluster`](CLUSTER), or with [`growing`](GROWING).
+//! It runs at the latest version, unless it names another one, as in `cluster at 1`.
 //!
-//! - Stores: `register b`; `join b` also reports. `silent b c` or `silent none` names all stores that do not report. `free 4`
+//! - Stores: `register b`, or `register b beside a` on the machine of `a`; `join b` also reports.
+//!   `silent b c` or `silent none` names all stores that do not report. `free 4`
 //!   leaves 4 % of every disk. `unfit b` names all stores that should lead nothing. `new-leader` replaces the placement leader.
 //! - `suspect b c` names all stores whose heartbeats do not reach the placement leader.
 //! - `cut b from c d` or `cut b from none` names all stores that `b` reports as unreachable.
@@ -17,7 +19,7 @@
 //!   `orphan 2 b at 1.1` asks about a peer that knows no leader. `report a uses 2` lists a region as in use.
 //!   In `report a writes 2 3` these regions have 2,000 writes a second each.
 //! - Time: no store reports during `wait 500ms`. All do in each second of `pass 30s`. In `work 30s` leaders also follow goals.
-//! - Leaders: `obey` follows the goals sent so far, `obey-all` the next ones too, and `lose-goals` none. `region 2: a b c` and
+//! - Leaders: `obey` compares replicas and follows the goals sent so far, `obey-all` the next ones too, and `lose-goals` none. `region 2: a b c` and
 //!   `split 2 into 8` change a region without a report. [`spread`](SPREAD) makes eight regions.
 //! - Changes: `move 2 b d`, `voters 2 a c d`; `add`, `add-learner`, `promote`, `remove` or `transfer`, each with `2 d`;
 //!   `merge 2 3`. A change may end with `within 5s`. `cancel` stops the newest operation shown. `scatter 2 3 in table`
@@ -43,7 +45,7 @@ use crate::core::{
 };
 
 /// Four stores at rest, of which `d` is empty. The scheduler balances nothing.
-const CLUSTER: &str = "founded; register b; register c; register d; balance off; \
+const CLUSTER: &str = "register b; register c; register d; balance off; \
     region 1: a* b c; region 2: a* b c; report";
 
 /// Three stores. The placement group is complete, so the scheduler has begun to give region 2 its voters.
@@ -79,7 +81,11 @@ impl Cluster {
     fn act(&mut self, words: &[&str]) -> Output {
         match words {
             ["founded"] => *self = Cluster::bootstrapped(),
-            ["cluster"] => {
+            ["founded", "at", version] => {
+                *self = Cluster::at_version(ClusterVersion(version.parse().unwrap()))
+            }
+            ["cluster", at @ ..] => {
+                self.act(&[&["founded"], at].concat())?;
                 self.run(CLUSTER)?;
                 assert_eq!(self.bench.goals, [], "the cluster is at rest");
             }
@@ -119,7 +125,10 @@ impl Cluster {
                     }
                 }
             }
-            ["obey"] => assert_ne!(self.obey(), 0, "no leader has a goal for its epoch"),
+            ["obey"] => {
+                self.compare();
+                assert_ne!(self.obey(), 0, "no leader has a goal for its epoch");
+            }
             ["lose-goals"] => {
                 self.receive_goals();
                 self.received.clear();
@@ -156,7 +165,17 @@ impl Cluster {
                 return Ok(outputs.concat());
             }
             ["register", name] => format!("{name} has id {}", self.register(name)?),
-            ["obey-all"] => format!("goals reached: {}", self.obey_all()),
+            ["register", name, "beside", other] => {
+                let address = format!("{other}:{}", self.stores.len() + 1);
+                format!("{name} has id {}", self.register_at(name, address)?)
+            }
+            ["obey-all"] => {
+                let counts = std::iter::repeat_with(|| {
+                    self.compare();
+                    self.obey_all()
+                });
+                format!("goals reached: {}", counts.take_while(|count| *count > 0).sum::<usize>())
+            }
             ["orphan", id, name, "at", epoch] => {
                 self.report_orphan(region_id(id), self.store_id(name), epoch)
             }

@@ -48,11 +48,13 @@ impl Cluster {
     /// Runs a command about damage. `None`: it is another one.
     ///
     /// - `rot 2 b 7` gives a copy that hash, `unreadable 2 b` lets its store find damage, and `copied 2 b` lets it take a snapshot.
+    /// - `compare` finishes the comparisons that were ordered, as those before moves, without a change of the time.
     /// - `mute b c` names all stores that send no digests.
     /// - `verify 2` works until there is a verdict. `verified` shows the age of each region's last sound comparison.
     pub(super) fn scrub(&mut self, words: &[&str]) -> Option<Output> {
         match words {
             ["verify", id] => return Some(self.verify(region_id(id))),
+            ["compare"] => self.compare(),
             ["mute", names @ ..] => self.disks.mute = self.store_ids(names),
             ["verified"] => return Some(self.show_soundness()),
             [verb @ ("rot" | "unreadable" | "copied"), id, name, hash @ ..] => {
@@ -66,6 +68,14 @@ impl Cluster {
             _ => return None,
         }
         Some(Ok(Vec::new()))
+    }
+
+    pub(super) fn compare(&mut self) {
+        self.follow_orders();
+        while let Some((store_id, _)) = self.disks.digests.iter().find(|(id, _)| !self.silent.contains(id)) {
+            self.send(*store_id, StoreReport::default());
+            self.follow_orders();
+        }
     }
 
     pub(super) fn follow_orders(&mut self) {

@@ -12,7 +12,7 @@ impl Cluster {
     /// Returns a cluster of the old version whose stores `a` to `d` all run the new binary.
     fn restarted() -> Cluster {
         let mut cluster = Cluster::bootstrapped();
-        cluster.run("cluster").unwrap();
+        cluster.run(&format!("cluster at {OLD}")).unwrap();
         cluster.install("a b c d", NEW);
         cluster
     }
@@ -61,7 +61,7 @@ impl Cluster {
 }
 
 fn applicant(binary: ClusterVersion) -> RegisterStore {
-    let record = StoreRecord { address: "e:1".to_owned(), registration_nonce: 5, ..record(0) };
+    let record = StoreRecord { address: "e:1".to_owned(), registration_nonce: 5, ..record_at(OLD, 0) };
     RegisterStore { record: StoreRecord { cluster_version_max: binary, ..record } }
 }
 
