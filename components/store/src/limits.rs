@@ -105,8 +105,12 @@ pub(crate) const CLOCK_OFFSET_MAX_MS: u64 = 500;
 /// first store heartbeat may be this late, and a smaller error is not worth refusing requests.
 pub(crate) const CLOCK_START_OFFSET_MAX_MS: u64 = STORE_HEARTBEAT_LATE_MAX_MS.unsigned_abs();
 
-/// The time after which a store accepts a jump of its wall clock that no majority of stores confirms. An operator may
-/// set a clock wrong and right again, and a store may be alone.
+/// The time after which a store that starts believes other stores more than its own clock. Their first heartbeats may have
+/// been late, and the next ones show that.
+pub(crate) const CLOCK_DISSENT_MIN: Duration = Duration::from_secs(1);
+
+/// The time after which a store accepts a new time that wins the vote, although most live clocks differ from it. An operator
+/// may set a clock wrong and right again, and a cluster may have one store.
 pub(crate) const CLOCK_SETTLE: Duration = Duration::from_secs(10);
 
 /// The most by which a client id may be ahead of the store's time without a question to placement. Timestamps begin 3 s

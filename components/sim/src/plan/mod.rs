@@ -432,7 +432,7 @@ impl Plan {
     }
 
     fn leap(&mut self, world: &mut World) {
-        // If only two stores can compare their clocks, neither knows which one is right. So this fault needs a
+        // Two stores that start with different clocks cannot tell which one is right, and serve nothing. So this fault needs a
         // cluster in which all stores hear each other until it ends.
         let is_calm = self.mends.is_empty() && world.hosts().all(|host| world.is_awake(host));
         if !is_calm {

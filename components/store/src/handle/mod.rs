@@ -378,10 +378,11 @@ impl Store {
         self.inner.config.reserve_bytes
     }
 
-    /// Returns the present time of both clocks.
+    /// Returns the monotonic clock, and the [store's time](Store::time), which one wrong wall clock does not change.
     #[must_use]
     pub fn now(&self) -> Now {
-        self.inner.clock.now()
+        let monotonic = self.inner.clock.monotonic();
+        Now { monotonic, wall: self.time(monotonic) }
     }
 
     /// Hands over all leaderships, for the store is about to stop. Poll [`Store::leader_count`] for the end.

@@ -98,6 +98,8 @@ pub struct StoreHeartbeat {
     pub heard_incarnation: Incarnation,
     /// The sender's wall clock.
     pub wall: WallTime,
+    /// The lead of `wall` over the time that the sender uses; `None` while it doubts that time.
+    pub clock_error_ms: Option<i64>,
     /// The reasons for which the sender should lead nothing now.
     pub unfitness: Unfitness,
     /// The mean time of the sender's recent fsyncs of its log. Zero: it had none.

@@ -43,6 +43,7 @@ mod truncation;
 mod versions;
 mod waiting;
 mod watches;
+mod wrong_clock;
 
 use std::time::Duration;
 

@@ -45,7 +45,7 @@ impl Store {
         let (latest_ts, newest_ts, region_id) =
             (command.latest_ts(), self.newest_timestamp(), proposal.context.region_id);
         command.drop_repeated_keys();
-        command.limit_ttl(newest_ts.max(Timestamp::at(self.inner.clock.wall())));
+        command.limit_ttl(newest_ts.max(Timestamp::at(self.now().wall)));
         if let Err(error) = checked {
             proposal.responder.reply(Err(error));
         } else if latest_ts > newest_ts {

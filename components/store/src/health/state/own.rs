@@ -74,7 +74,7 @@ impl StoreTime {
             || region.peers.iter().any(|peer| peer.store_id != store_id && peer.role != PeerRole::Learner);
         if self.is_doubted && has_other_voters() {
             return Err(Error::busy(
-                "this store has just started, and no other store has confirmed its clock yet",
+                "no other store has confirmed this store's clock since its start: if that lasts, check the clocks and `sheaf status`",
             ));
         }
         Ok(())

@@ -2,16 +2,17 @@
 //! clock is wrong.
 //!
 //! A clock is a *lead* here: its lead over this store's monotonic clock, in milliseconds. The leads of correct clocks
-//! differ only by the time that a heartbeat takes. If a majority of the live stores, this one included, agrees on another
-//! time, this store uses that time.
+//! differ only by the time that a heartbeat takes. Every member of the cluster has a vote, and the median decides. A member
+//! that is not heard votes for the time that this store has had so far, which the monotonic clock carries on. So a wrong clock
+//! gains nothing when the stores that have outvoted it stop.
 //!
-//! A machine may also start with a wrong clock. So a store doubts its time until other stores have confirmed or
-//! corrected it.
+//! A machine may also start with a wrong clock. So a store doubts its time until it has got the time of a running store, or
+//! other clocks have confirmed or corrected its own.
 
 use types::Instant;
 
 use crate::limits::{
-    CLOCK_OFFSET_MAX_MS, CLOCK_SETTLE, CLOCK_START_OFFSET_MAX_MS, EXPIRY_CLOCK_WINDOW,
+    CLOCK_DISSENT_MIN, CLOCK_OFFSET_MAX_MS, CLOCK_SETTLE, CLOCK_START_OFFSET_MAX_MS, EXPIRY_CLOCK_WINDOW,
     LEASE_WALL_GAIN_MAX_MS, STORE_HEARTBEAT_LATE_MAX_MS, WALL_LEAD_WINDOW,
 };
 
@@ -20,24 +21,36 @@ use crate::limits::{
 pub(super) struct WallClock {
     /// The time that the store uses.
     lead_ms: i64,
-    /// The lead of the store's own clock over the majority's; zero if no majority disagrees with it.
+    /// The lead of the store's own clock over the time that has won the vote.
     offset_ms: i64,
     is_off: bool,
     /// Another time that no majority confirms, as a lead, and since when it has been shown.
     unconfirmed: Option<(i64, Instant)>,
     start: Start,
-    /// The lowest leads that the store has used in this window of time and in the one before; `None` until its first doubt ends.
+    /// The lowest leads that the store has used in this window of time and in the one before; `None` until its doubt ends.
     lowest: Option<([i64; 2], Instant)>,
 }
 
+/// The other members of the cluster, as leads.
+#[derive(Debug, Default)]
+pub(super) struct OtherClocks {
+    /// The wall clocks of the live ones.
+    pub(super) walls_ms: Vec<i64>,
+    /// The times that the live ones use, without those that they doubt.
+    pub(super) times_ms: Vec<i64>,
+    pub(super) unheard_count: usize,
+    /// True if one of them has a peer of a region of this store.
+    pub(super) shares_regions: bool,
+}
+
 /// The evidence for the time with which the store has started.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Start {
     /// The store has heard no other clock.
     Unheard { since: Instant },
-    /// The store has heard one other clock, which shows another time.
+    /// The store has heard other clocks, which show another time.
     Disputed { since: Instant },
-    /// Other stores have confirmed or corrected it.
+    /// Other stores have confirmed or corrected it, or the store depends on none.
     Checked,
 }
 
@@ -48,11 +61,8 @@ impl WallClock {
     }
 
     /// Returns whether the store still waits for other clocks to check the time with which it has started.
-    pub(super) fn is_doubted(&self, now: Instant) -> bool {
-        match self.start {
-            Start::Unheard { since } | Start::Disputed { since } => now.since(since) < CLOCK_SETTLE,
-            Start::Checked => false,
-        }
+    pub(super) fn is_doubted(&self) -> bool {
+        self.start != Start::Checked
     }
 
     pub(super) fn lead_ms(&self) -> i64 {
@@ -68,62 +78,89 @@ impl WallClock {
         self.offset_ms
     }
 
-    /// Returns whether the store's own clock is wrong.
+    /// Returns whether the store's own clock is wrong, or has long been in a dispute that no store can decide.
     pub(super) fn is_off(&self) -> bool {
         self.is_off
     }
 
-    /// Compares the store's own clock with those of the live stores.
-    pub(super) fn judge(&mut self, now: Instant, own_ms: i64, others_ms: &[i64]) {
-        self.offset_ms = offset_from_majority(own_ms, others_ms);
+    /// Compares the store's own clock with those of the other members.
+    pub(super) fn judge(&mut self, now: Instant, own_ms: i64, others: &OtherClocks) {
+        if self.is_doubted() {
+            self.lead_ms = own_ms;
+            let Some(lead_ms) = self.check_start(now, own_ms, others) else { return };
+            (self.start, self.lead_ms, self.is_off) = (Start::Checked, lead_ms, false);
+        }
+        self.offset_ms = own_ms - self.vote(own_ms, others);
         // Hysteresis: a clock at the bound does not change sides with every heartbeat.
         let bound_ms = if self.is_off { CLOCK_OFFSET_MAX_MS / 2 } else { CLOCK_OFFSET_MAX_MS };
         self.is_off = self.offset_ms.unsigned_abs() > bound_ms;
         let lead_ms = if self.is_off { own_ms - self.offset_ms } else { own_ms };
-        self.check_start(now, lead_ms, others_ms);
-        let is_near = |other_ms: i64| other_ms.abs_diff(lead_ms) <= CLOCK_OFFSET_MAX_MS;
+        let walls_ms = &others.walls_ms;
         let agreeing_count =
-            others_ms.iter().filter(|other| is_near(**other)).count() + usize::from(!self.is_off);
-        let is_confirmed = !others_ms.is_empty() && agreeing_count * 2 > others_ms.len() + 1;
+            walls_ms.iter().filter(|other| are_near(**other, lead_ms)).count() + usize::from(!self.is_off);
+        let is_confirmed = !walls_ms.is_empty() && agreeing_count * 2 > walls_ms.len() + 1;
         // A jump that no other store confirms may be over in a moment. A clock that jumps once more begins anew.
-        let shown = self.unconfirmed.filter(|(shown_ms, _)| is_near(*shown_ms)).unwrap_or((lead_ms, now));
-        if is_confirmed || is_near(self.lead_ms) || now.since(shown.1) >= CLOCK_SETTLE {
+        let shown = self.unconfirmed.filter(|(shown_ms, _)| are_near(*shown_ms, lead_ms));
+        let shown = shown.unwrap_or((lead_ms, now));
+        if is_confirmed || are_near(self.lead_ms, lead_ms) || now.since(shown.1) >= CLOCK_SETTLE {
             self.lead_ms = lead_ms;
             self.unconfirmed = None;
         } else {
             self.unconfirmed = Some(shown);
         }
-        if !self.is_doubted(now) {
-            let (lowest_ms, began) = self.lowest.get_or_insert(([self.lead_ms; 2], now));
-            if now.since(*began) >= EXPIRY_CLOCK_WINDOW {
-                (*lowest_ms, *began) = ([self.lead_ms, lowest_ms[0]], now);
-            }
-            lowest_ms[0] = lowest_ms[0].min(self.lead_ms);
+        let (lowest_ms, began) = self.lowest.get_or_insert(([self.lead_ms; 2], now));
+        if now.since(*began) >= EXPIRY_CLOCK_WINDOW {
+            (*lowest_ms, *began) = ([self.lead_ms, lowest_ms[0]], now);
         }
+        lowest_ms[0] = lowest_ms[0].min(self.lead_ms);
     }
 
-    /// Accepts `lead_ms` as the store's first checked time, if other clocks vouch for it.
-    fn check_start(&mut self, now: Instant, lead_ms: i64, others_ms: &[i64]) {
-        match (self.start, others_ms) {
-            (Start::Checked, _) | (_, []) => {}
-            (start, [other_ms]) if other_ms.abs_diff(lead_ms) > CLOCK_START_OFFSET_MAX_MS => {
-                if let Start::Unheard { .. } = start {
-                    self.start = Start::Disputed { since: now };
-                }
+    /// Returns the store's first checked time, if there is evidence for one.
+    fn check_start(&mut self, now: Instant, own_ms: i64, others: &OtherClocks) -> Option<i64> {
+        let since = match (self.start, others.walls_ms.is_empty()) {
+            (Start::Checked, _) => return None,
+            (Start::Unheard { since } | Start::Disputed { since }, true) => {
+                return (!others.shares_regions && now.since(since) >= CLOCK_SETTLE).then_some(own_ms);
             }
-            // Among three clocks, one that is wrong is outvoted even if the other two differ.
-            _ => (self.start, self.lead_ms) = (Start::Checked, lead_ms),
+            (Start::Disputed { since }, false) => since,
+            (Start::Unheard { .. }, false) => now,
+        };
+        self.start = Start::Disputed { since };
+        if !others.times_ms.is_empty() {
+            let (time_ms, _) = middle(others.times_ms.clone());
+            return (are_near(time_ms, own_ms) || now.since(since) >= CLOCK_DISSENT_MIN).then_some(time_ms);
         }
+        // Among three clocks, one that is wrong is outvoted even if the other two differ.
+        let (low_ms, high_ms) = middle([&others.walls_ms[..], &[own_ms]].concat());
+        self.offset_ms = own_ms - if are_near(own_ms, low_ms) { high_ms } else { low_ms };
+        self.is_off = now.since(since) >= CLOCK_SETTLE;
+        (low_ms.abs_diff(high_ms) <= CLOCK_START_OFFSET_MAX_MS).then(|| own_ms.clamp(low_ms, high_ms))
+    }
+
+    /// Returns the median of all members' clocks. The time so far stands in for the unheard ones, and breaks a tie.
+    fn vote(&self, own_ms: i64, others: &OtherClocks) -> i64 {
+        let kept_ms = if others.times_ms.iter().any(|time_ms| are_near(*time_ms, own_ms)) {
+            // The monotonic clock may have missed a pause, by which the wall clock was then set ahead.
+            own_ms
+        } else {
+            // A clock that shows the same time does not drift as the monotonic one does.
+            let mut clocks_ms = [own_ms].into_iter().chain(others.walls_ms.iter().copied());
+            clocks_ms.find(|clock_ms| are_near(*clock_ms, self.lead_ms)).unwrap_or(self.lead_ms)
+        };
+        let unheard_ms = vec![kept_ms; others.unheard_count];
+        let (low_ms, high_ms) = middle([&others.walls_ms[..], &unheard_ms, &[own_ms]].concat());
+        kept_ms.clamp(low_ms, high_ms)
     }
 }
 
-/// Returns the lead of `own_ms` over the time of a majority; zero if no majority is on one side of it.
-fn offset_from_majority(own_ms: i64, others_ms: &[i64]) -> i64 {
-    let mut all_ms = others_ms.to_vec();
-    all_ms.push(own_ms);
-    all_ms.sort_unstable();
-    let (low, high) = (all_ms[(all_ms.len() - 1) / 2], all_ms[all_ms.len() / 2]);
-    own_ms - own_ms.clamp(low, high)
+fn are_near(one_ms: i64, other_ms: i64) -> bool {
+    one_ms.abs_diff(other_ms) <= CLOCK_OFFSET_MAX_MS
+}
+
+/// Returns the lower and the upper median of at least one lead.
+fn middle(mut leads_ms: Vec<i64>) -> (i64, i64) {
+    leads_ms.sort_unstable();
+    (leads_ms[(leads_ms.len() - 1) / 2], leads_ms[leads_ms.len() / 2])
 }
 
 /// Another store's clock, by its heartbeats. A heartbeat loses time on its way, so the highest lead of the last heartbeats
@@ -133,11 +170,18 @@ pub(super) struct HeardClock {
     /// The highest leads of this window of time and of the one before it; `None`: no heartbeat came.
     highest_ms: [Option<i64>; 2],
     window_at: Instant,
+    /// Its lead over the time that its store uses; `None` while that store doubts its time.
+    pub(super) error_ms: Option<i64>,
 }
 
 impl HeardClock {
     pub(super) fn lead_ms(&self) -> Option<i64> {
         self.highest_ms.into_iter().max().flatten()
+    }
+
+    /// Returns the time that its store uses, as a lead.
+    pub(super) fn time_ms(&self) -> Option<i64> {
+        self.lead_ms()?.checked_sub(self.error_ms?)
     }
 
     /// Takes the lead that a heartbeat shows. Returns whether the other clock has gained on this store's monotonic clock:
@@ -173,10 +217,24 @@ mod tests {
         Instant::from_millis(millis)
     }
 
+    /// Returns members that are all heard, and tell no time of their own.
+    fn all(walls_ms: &[i64]) -> OtherClocks {
+        OtherClocks {
+            walls_ms: walls_ms.to_vec(),
+            shares_regions: !walls_ms.is_empty(),
+            ..Default::default()
+        }
+    }
+
+    /// Returns one live member with its wall clock and its time, beside one that is down.
+    fn one_of_two(wall_ms: i64, time_ms: i64) -> OtherClocks {
+        OtherClocks { times_ms: vec![time_ms], unheard_count: 1, ..all(&[wall_ms]) }
+    }
+
     /// Returns a clock that another store has confirmed.
     fn checked() -> WallClock {
         let mut clock = WallClock::new(at(0), 0);
-        clock.judge(at(0), 0, &[0]);
+        clock.judge(at(0), 0, &all(&[0]));
         clock
     }
 
@@ -186,75 +244,94 @@ mod tests {
         for (own, others, time) in [
             (0, vec![], None),
             (DAY_MS, vec![0], None),
+            (DAY_MS, vec![DAY_MS, 0, 0], None),
             (0, vec![-900], Some(0)),
             (DAY_MS, vec![0, 3], Some(3)),
             (DAY_MS, vec![0, 9_000], Some(9_000)),
         ] {
             let mut clock = WallClock::new(at(0), own);
-            clock.judge(at(100), own, &others);
-            assert_eq!(
-                (!clock.is_doubted(at(100))).then_some(clock.lead_ms()),
-                time,
-                "{own} among {others:?}"
+            clock.judge(at(100), own, &all(&others));
+            assert_eq!((!clock.is_doubted()).then_some(clock.lead_ms()), time, "{own} among {others:?}");
+        }
+    }
+
+    #[test]
+    fn only_a_store_that_shares_no_region_ends_its_doubt_by_itself() {
+        for (shares_regions, millis, is_doubted) in
+            [(false, 9_999, true), (false, 10_000, false), (true, 99_000, true)]
+        {
+            let mut clock = WallClock::new(at(0), DAY_MS);
+            clock.judge(at(millis), DAY_MS, &OtherClocks { shares_regions, unheard_count: 2, ..all(&[]) });
+            assert_eq!((clock.is_doubted(), clock.settled_lead_ms().is_none()), (is_doubted, is_doubted));
+        }
+    }
+
+    #[test]
+    fn a_first_heartbeat_that_is_late_does_not_put_the_clock_in_the_wrong() {
+        let mut clock = WallClock::new(at(0), 0);
+        clock.judge(at(100), 0, &one_of_two(-3_000, -3_000));
+        assert!(clock.is_doubted() && !clock.is_off());
+        clock.judge(at(200), 0, &one_of_two(-2, -2));
+        assert_eq!((clock.is_doubted(), clock.is_off(), clock.lead_ms()), (false, false, 0));
+    }
+
+    /// Own clock, the others', the number of unheard members, and then how far the own one is off. The time so far is zero.
+    #[test]
+    fn a_clock_is_off_unless_a_majority_of_the_members_is_on_its_side() {
+        for (own, others, unheard_count, offset) in [
+            (DAY_MS, vec![], 0, 0),
+            (DAY_MS, vec![], 2, DAY_MS),
+            (DAY_MS, vec![0], 0, DAY_MS),
+            (0, vec![DAY_MS], 1, 0),
+            (DAY_MS, vec![DAY_MS], 1, 0),
+            (DAY_MS, vec![0, 3], 0, DAY_MS - 3),
+            (0, vec![DAY_MS, 3], 0, -3),
+            (-DAY_MS, vec![0, 3], 0, -DAY_MS),
+            (DAY_MS, vec![DAY_MS, 0, 0], 0, DAY_MS),
+            (DAY_MS, vec![DAY_MS, 0], 2, DAY_MS),
+            (DAY_MS, vec![DAY_MS, 0, 0, 3], 0, DAY_MS - 3),
+        ] {
+            let mut clock = checked();
+            clock.judge(at(100), own, &OtherClocks { unheard_count, ..all(&others) });
+            assert_eq!(clock.offset_ms(), offset, "{own} among {others:?} and {unheard_count} more");
+        }
+    }
+
+    #[test]
+    fn the_kept_time_follows_a_right_clock_while_the_monotonic_one_drifts() {
+        let mut clock = checked();
+        for step in 1..=100 {
+            clock.judge(
+                at(step * 1_000),
+                DAY_MS,
+                &one_of_two(-40 * step.cast_signed(), -40 * step.cast_signed()),
             );
         }
+        assert_eq!((clock.is_off(), clock.lead_ms()), (true, -4_000));
     }
 
-    /// After a power loss the machines return one by one, and the third one decides.
     #[test]
-    fn a_doubt_ends_after_a_while_and_the_first_dissent_renews_it() {
-        let mut clock = WallClock::new(at(0), DAY_MS);
-        assert!(clock.is_doubted(at(9_999)) && !clock.is_doubted(at(10_000)));
-        clock.judge(at(30_000), DAY_MS, &[0]);
-        clock.judge(at(39_000), DAY_MS, &[0]);
-        assert!(clock.is_doubted(at(39_999)) && !clock.is_doubted(at(40_000)));
-    }
-
-    /// Own clock, the others', and then how far the own one is off.
-    #[test]
-    fn a_clock_is_off_where_a_majority_shows_another_time() {
-        for (own, others, offset) in [
-            (0, vec![], 0),
-            (DAY_MS, vec![0], 0),
-            (DAY_MS, vec![0, 3], DAY_MS - 3),
-            (0, vec![DAY_MS, 3], -3),
-            (-DAY_MS, vec![0, 3], -DAY_MS),
-            (DAY_MS, vec![DAY_MS, 0, 0], 0),
-            (DAY_MS, vec![0, 0, 0], DAY_MS),
-            (DAY_MS, vec![DAY_MS, 0, 0, 3], DAY_MS - 3),
-        ] {
-            assert_eq!(offset_from_majority(own, &others), offset, "{own} among {others:?}");
-        }
-    }
-
-    /// Of two stores none can tell whose clock is right. One that was a little off for long and then leaps is not believed
-    /// sooner.
-    #[test]
-    fn each_jump_that_nobody_confirms_has_to_last() {
+    fn a_jump_to_the_time_that_another_store_uses_is_a_correction() {
         let mut clock = checked();
-        clock.judge(at(0), 3_000, &[-3_000]);
-        clock.judge(at(9_900), DAY_MS, &[-3_000]);
-        clock.judge(at(10_000), DAY_MS, &[-3_000]);
-        assert_eq!(clock.lead_ms(), 0);
-        clock.judge(at(19_900), DAY_MS, &[-3_000]);
-        assert_eq!(clock.lead_ms(), DAY_MS);
+        clock.judge(at(100), 60_000, &OtherClocks { unheard_count: 2, ..one_of_two(60_000, 60_000) });
+        assert_eq!((clock.is_off(), clock.lead_ms()), (false, 60_000));
     }
 
     #[test]
     fn a_store_whose_clock_is_off_goes_by_the_others_until_it_is_right_again() {
         let mut clock = checked();
-        clock.judge(at(100), DAY_MS, &[0, 3]);
+        clock.judge(at(100), DAY_MS, &all(&[0, 3]));
         assert_eq!((clock.is_off(), clock.offset_ms(), clock.lead_ms()), (true, DAY_MS - 3, 3));
-        clock.judge(at(200), 400, &[0, 3]);
+        clock.judge(at(200), 400, &all(&[0, 3]));
         assert!(clock.is_off(), "it is not near enough yet");
-        clock.judge(at(300), 200, &[0, 3]);
+        clock.judge(at(300), 200, &all(&[0, 3]));
         assert_eq!((clock.is_off(), clock.lead_ms()), (false, 200));
     }
 
     #[test]
     fn a_jump_that_the_others_have_made_too_is_taken_at_once() {
         let mut clock = checked();
-        clock.judge(at(100), DAY_MS, &[DAY_MS, 0]);
+        clock.judge(at(100), DAY_MS, &all(&[DAY_MS, 0]));
         assert_eq!(clock.lead_ms(), DAY_MS);
     }
 
@@ -264,7 +341,7 @@ mod tests {
         assert_eq!(WallClock::new(at(0), 0).settled_lead_ms(), None);
         let mut clock = checked();
         let mut settled = |millis, lead_ms| {
-            clock.judge(at(millis), lead_ms, &[lead_ms; 2]);
+            clock.judge(at(millis), lead_ms, &all(&[lead_ms; 2]));
             clock.settled_lead_ms()
         };
         assert_eq!(
@@ -274,19 +351,17 @@ mod tests {
         assert_eq!(settled(2 * HOUR_MS + 1, 7), Some(7));
     }
 
+    /// A clock that was a little off for long and then leaps is not believed sooner.
     #[test]
-    fn a_jump_that_nobody_confirms_is_taken_when_it_lasts() {
-        for others in [vec![], vec![0]] {
-            let mut clock = checked();
-            clock.judge(at(100), DAY_MS, &others);
-            clock.judge(at(200), 1, &others);
-            assert_eq!(clock.lead_ms(), 1, "it was over soon");
-            clock.judge(at(300), DAY_MS, &others);
-            clock.judge(at(10_299), DAY_MS, &others);
-            assert_eq!(clock.lead_ms(), 1);
-            clock.judge(at(10_300), DAY_MS, &others);
-            assert_eq!((clock.is_off(), clock.lead_ms()), (false, DAY_MS));
-        }
+    fn the_only_store_of_a_cluster_takes_a_jump_when_it_lasts() {
+        let mut clock = checked();
+        let mut time_at = |millis, own_ms| {
+            clock.judge(at(millis), own_ms, &all(&[]));
+            clock.lead_ms()
+        };
+        assert_eq!([time_at(100, DAY_MS), time_at(200, 1)], [0, 1], "it was over soon");
+        assert_eq!([time_at(300, 3_000), time_at(10_000, DAY_MS), time_at(19_999, DAY_MS)], [1; 3]);
+        assert_eq!(time_at(20_000, DAY_MS), DAY_MS);
     }
 
     #[test]

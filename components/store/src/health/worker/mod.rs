@@ -22,7 +22,12 @@ use engine::{LogBatch, StoreIdent};
 use telemetry::names;
 use types::{Feature, Instant, RegionId, StoreId};
 
-use self::{clock::WallClock, fitness::Fitness, pair::OtherStore, pulse::Pulse};
+use self::{
+    clock::{OtherClocks, WallClock},
+    fitness::Fitness,
+    pair::OtherStore,
+    pulse::Pulse,
+};
 use crate::{
     config::Config,
     damage::Damage,
@@ -249,6 +254,8 @@ impl Liveness {
     }
 
     fn send_heartbeats(&mut self, now: Now) {
+        let clock_error_ms =
+            (!self.clock.is_doubted()).then(|| own::wall_lead_ms(now) - self.clock.lead_ms());
         let (wall, now) = (now.wall, now.monotonic);
         let own = self.ident.incarnation;
         let mut outbox = Outbox::default();
@@ -285,6 +292,7 @@ impl Liveness {
                 *id,
                 Lane::Liveness,
                 StoreMessage::Heartbeat(StoreHeartbeat {
+                    clock_error_ms,
                     sync_micros: self.fitness.disk.mean_micros,
                     sync_mark: witnesses.and_then(|it| it.own_mark(*id)),
                     heard_mark: witnesses.and_then(|it| it.mark_of(*id)),
@@ -328,7 +336,7 @@ impl Liveness {
             unreachable: unreachable.map(|(id, _)| *id).collect(),
             missing_witnesses: self.parts.witnesses.report_missing(now, is_member),
             unfit_stores: others.filter(|(_, unfitness)| !unfitness.is_fit()).collect(),
-            is_time_doubted: self.clock.is_doubted(now),
+            is_time_doubted: self.clock.is_doubted(),
             delays: self.stores.iter().flat_map(|(id, store)| store.link.delays(now, *id)).collect(),
         };
     }
@@ -344,16 +352,24 @@ impl Liveness {
         self.pulses.iter().any(|pulse| pulse.is_silent(now, WEDGED_AFTER))
     }
 
-    /// Compares the wall clocks of all live stores.
+    /// Compares the wall clocks of all members.
     #[expect(clippy::cast_precision_loss, reason = "a gauge of seconds may be rounded")]
     fn judge_clock(&mut self, now: Now) {
-        let live = self.stores.values().filter(|store| store.is_live());
-        let others_ms: Vec<i64> = live.filter_map(|store| store.clock.lead_ms()).collect();
-        self.clock.judge(now.monotonic, own::wall_lead_ms(now), &others_ms);
+        let mut others = OtherClocks::default();
+        for (id, store) in self.stores.iter().filter(|(_, store)| store.is_member) {
+            others.shares_regions |= self.clock.is_doubted() && self.parts.directory.shares_with(*id);
+            if let Some(wall_ms) = store.clock.lead_ms().filter(|_| store.is_live()) {
+                others.walls_ms.push(wall_ms);
+                others.times_ms.extend(store.clock.time_ms());
+            } else {
+                others.unheard_count += 1;
+            }
+        }
+        self.clock.judge(now.monotonic, own::wall_lead_ms(now), &others);
         self.parts.health.set_time(
             self.clock.lead_ms(),
             self.clock.settled_lead_ms(),
-            self.clock.is_doubted(now.monotonic),
+            self.clock.is_doubted(),
         );
         metrics::gauge!(names::STORE_CLOCK_OFFSET_SECONDS).set(self.clock.offset_ms() as f64 / 1_000.0);
     }
@@ -413,7 +429,7 @@ impl Worker for Liveness {
         }
         if now.monotonic >= self.next_heartbeat {
             self.tick(now);
-        } else if self.clock.is_doubted(now.monotonic) {
+        } else if self.clock.is_doubted() {
             // Clients wait for this judgement, so it does not wait for the next tick.
             self.judge_clock(now);
         }
