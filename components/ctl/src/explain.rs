@@ -133,6 +133,11 @@ const ENTRIES: &[Entry] = &[
         remedy: "To see the keys: sheaf lock list --older-than 1min. To end them: sheaf lock end TRANSACTION",
     },
     Entry {
+        word: "machines",
+        meaning: "One machine has most replicas of a region, or of the placement group. The loss of that machine stops them.",
+        remedy: "Run stores on three machines or more. Replicas then spread automatically: sheaf op list",
+    },
+    Entry {
         word: "no-leader",
         meaning: "A region has no leader, so it can be neither read nor written. An election takes about a second.",
         remedy: "Wait. If it persists: sheaf region show ID",

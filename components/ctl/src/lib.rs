@@ -39,6 +39,7 @@ mod keyspace_args;
 mod lines;
 mod links;
 mod lock;
+mod machines;
 mod moment;
 mod op;
 mod output;

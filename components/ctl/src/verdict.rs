@@ -11,7 +11,7 @@ use types::Reason;
 
 use crate::{
     links::{broken_links, delayed_lanes, first_blocked_link},
-    units, zones,
+    machines, units, zones,
 };
 
 /// The least share of refused requests, and their least rate, on a store that is overloaded. The hand-over of a leadership
@@ -168,8 +168,10 @@ fn health(status: &ClusterStatusResponse) -> Judgement {
     let may_fail = match stores_that_may_fail(status) {
         0 if copies_wanted(status) == 1 => "No store may fail: the cluster keeps one replica.".to_owned(),
         0 => "No store may fail.".to_owned(),
-        1 => format!("Any one store may fail.{}", zones::sentence(status)),
-        count => format!("Any {count} stores may fail.{}", zones::sentence(status)),
+        1 => format!("Any one store may fail.{}{}", zones::sentence(status), machines::sentence(status)),
+        count => {
+            format!("Any {count} stores may fail.{}{}", zones::sentence(status), machines::sentence(status))
+        }
     };
     let text = format!("Every region can be read and written. {may_fail}");
     Judgement { verdict: Verdict::Healthy, problem: None, text, next: None }

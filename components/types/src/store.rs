@@ -300,12 +300,19 @@ impl ClusterSettings {
 }
 
 impl StoreRecord {
-    /// Returns the labels `zone`, `rack` and `host`. A missing one is empty.
+    /// Returns the labels `zone`, `rack` and `host`. A missing zone or rack is empty, and a missing host is that of the address.
     #[must_use]
     pub fn location(&self) -> [&str; 3] {
-        ["zone", "rack", "host"].map(|level| {
+        let [zone, rack, host] = ["zone", "rack", "host"].map(|level| {
             self.labels.iter().find(|(key, _)| key == level).map_or("", |(_, value)| value.as_str())
-        })
+        });
+        [zone, rack, if host.is_empty() { self.address_host() } else { host }]
+    }
+
+    /// Returns the host of the address. All loopback addresses are one machine.
+    fn address_host(&self) -> &str {
+        let host = self.address.rsplit_once(':').map_or("", |(host, _)| host).trim_matches(['[', ']']);
+        if host.parse().is_ok_and(|ip: core::net::IpAddr| ip.is_loopback()) { "localhost" } else { host }
     }
 
     /// Returns whether the store's binary knows a cluster version.

@@ -111,7 +111,7 @@ pub(crate) const KEYS: &[Key] = &[
         name: "labels",
         default: "none",
         range: "key=value, separated by commas",
-        doc: "Location of the store. Placement keeps the replicas of a region apart by `zone`, then `rack`, then `host`.",
+        doc: "Location of the store. Placement keeps the replicas of a region apart by `zone`, then `rack`, then `host`, which defaults to the host of the advertised address.",
         set: |settings, text| labels(text).map(|labels| settings.labels = labels),
     },
     Key {

@@ -1,6 +1,9 @@
 //! The state of the cluster and of its stores.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use futures::future::join_all;
 use placement::{ClusterStatus, GetAllStores, GetCluster, Result};
@@ -100,10 +103,20 @@ pub(super) fn live_store(record: &StoreRecord, own: StoreId, condition: &StoreCo
         is_doubted: condition.suspected.contains(&record.id),
         unreachable: if record.id == own { condition.unreachable.clone() } else { Vec::new() },
         zone: zone.to_owned(),
+        machine: machine_of(record),
     }
 }
 
+/// Returns the name of a store's machine. As for placement, hosts in different zones or racks differ whatever their names.
+fn machine_of(record: &StoreRecord) -> String {
+    Vec::from_iter(record.location().into_iter().filter(|part| !part.is_empty())).join("/")
+}
+
 impl Stores {
+    pub(crate) fn machine_count(&self) -> usize {
+        BTreeSet::from_iter(self.statuses.iter().map(|status| machine_of(&status.record))).len()
+    }
+
     /// Asks placement for the stores that are not removed and, where it does not answer, the stores themselves.
     pub(crate) async fn fetch(state: &State, running: &Running) -> Result<Stores> {
         let mut statuses = running.call(GetAllStores { has_removed: false }).await?;

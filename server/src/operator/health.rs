@@ -18,6 +18,7 @@ pub(crate) struct Health {
     pub(crate) copy_count_min: Option<usize>,
     /// The zones without which a region has no majority.
     pub(crate) vital_zones: BTreeSet<String>,
+    pub(crate) vital_machines: BTreeSet<String>,
     pub(crate) shares: BTreeMap<StoreId, Share>,
     /// The region with the most bytes.
     pub(crate) largest: Option<RegionRoute>,
@@ -38,7 +39,8 @@ impl Health {
     pub(super) fn add(&mut self, route: &RegionRoute, conditions: &Conditions) -> Vec<Problem> {
         let RegionHealth { problems, copy_count } = conditions.judge(route);
         self.copy_count_min = Some(self.copy_count_min.map_or(copy_count, |least| least.min(copy_count)));
-        self.add_vital_zones(route, conditions);
+        add_vital(&mut self.vital_zones, route, conditions, |store| &store.zone);
+        add_vital(&mut self.vital_machines, route, conditions, |store| &store.machine);
         if route.region.id == RegionId::PLACEMENT {
             self.placement_group_problems.clone_from(&problems);
             return problems;
@@ -65,13 +67,19 @@ impl Health {
     pub(crate) fn count(&self, problem: Problem) -> u64 {
         self.problem_counts.get(&problem).copied().unwrap_or_default()
     }
+}
 
-    fn add_vital_zones(&mut self, route: &RegionRoute, conditions: &Conditions) {
-        for store in route.region.peers.iter().filter_map(|peer| conditions.live.get(&peer.store_id)) {
-            let is_in_zone = |id| conditions.live.get(&id).is_some_and(|other| other.zone == store.zone);
-            if !self.vital_zones.contains(&store.zone) && !conditions.copies(route).can_spare(is_in_zone) {
-                self.vital_zones.insert(store.zone.clone());
-            }
+/// Adds the zones or the machines without which a region has no majority.
+fn add_vital(
+    vital: &mut BTreeSet<String>,
+    route: &RegionRoute,
+    conditions: &Conditions,
+    place_of: fn(&LiveStore) -> &String,
+) {
+    let find_place = |id| conditions.live.get(&id).map(place_of);
+    for place in route.region.peers.iter().filter_map(|peer| find_place(peer.store_id)) {
+        if !vital.contains(place) && !conditions.copies(route).can_spare(|id| find_place(id) == Some(place)) {
+            vital.insert(place.clone());
         }
     }
 }

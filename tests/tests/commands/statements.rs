@@ -37,6 +37,31 @@ async fn status_says_whether_a_zone_may_fail() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn status_says_whether_a_machine_may_fail() -> Result<()> {
+    // The stores without a host share the machine of their addresses.
+    let mut cluster = Cluster::start(Options {
+        labels: vec!["rack=1", "rack=1", "host=b", "host=c"],
+        ..Options::default()
+    })
+    .await?;
+    let says = async |cluster: &Cluster, may_fail: bool, words: &str| {
+        eventually(words, END_TIMEOUT, async || {
+            let status = cluster.json("status", 0).await?;
+            ensure!(
+                status["may_any_machine_fail"] == may_fail && status["summary"].to_string().contains(words),
+                "{status}"
+            );
+            Ok(())
+        })
+        .await
+    };
+    says(&cluster, false, "Not every machine may: the loss of machine 1/localhost would stop regions.")
+        .await?;
+    cluster.add_store()?;
+    says(&cluster, true, "Any one machine may fail.").await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_status_after_a_wait_shows_what_the_wait_has_said() -> Result<()> {
     let mut cluster = Cluster::start(Options { stores: 1, ..Options::default() }).await?;
     for _ in 0..2 {

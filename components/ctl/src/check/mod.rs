@@ -21,6 +21,7 @@ use crate::{
     cert::EXPIRY_WARNING,
     cluster::{StoreLine, is_large, stats_of, store_lines},
     links::{DelayedLane, stuck_appends},
+    machines,
     moment::Moment,
     output::{Answer, Reading},
     table::{
@@ -199,7 +200,10 @@ fn of_zones(status: &ClusterStatusResponse, verdict: Verdict) -> impl Iterator<I
     // While copies are missing, they are the cause, and the zones are not.
     let vital = zones::vital(status).filter(|_| verdict == Verdict::Healthy);
     let vital = vital.map(finding("zones", "give the cluster stores in three zones"));
+    let machine =
+        machines::vital(status).filter(|_| verdict == Verdict::Healthy).map(|what| (what, Vec::new()));
     vital
+        .or(machine.map(finding("machines", "give the cluster stores on three machines")))
         .into_iter()
         .chain(zones::odd_labels(status).into_iter().map(finding("labels", "restart with other --labels")))
 }

@@ -44,6 +44,10 @@ pub(crate) fn status_response(
         copy_count_min: narrow(health.copy_count_min.unwrap_or_default()),
         placement_group_problems: numbers(&health.placement_group_problems),
         vital_zones: health.vital_zones.iter().cloned().collect(),
+        machines: Some(admin::Machines {
+            count: narrow(stores.machine_count()),
+            vital: health.vital_machines.iter().cloned().collect(),
+        }),
         is_from_memory: stores.is_from_memory,
         stores: stores.statuses.into_iter().map(Into::into).collect(),
         warnings,

@@ -45,6 +45,8 @@ pub struct LiveStore {
     pub unreachable: Vec<StoreId>,
     /// Empty if it has no such label.
     pub zone: String,
+    /// Its host, behind its zone and rack if it has any.
+    pub machine: String,
 }
 
 /// The facts by which regions are judged.

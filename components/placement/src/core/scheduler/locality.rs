@@ -14,6 +14,8 @@ use super::{Change, ClusterView, Goals, RegionSummary, StoreSummary, repair::vot
 pub(crate) struct Location {
     /// Numbers for its zone, rack and host. Racks in different zones have different numbers, whatever their names.
     pub domains: [usize; 3],
+    /// The first of these numbers in which any stores differ: that of the host in a cluster without labels.
+    pub outer_domain: usize,
     /// True if its zone should lead.
     pub is_preferred: bool,
 }
@@ -31,10 +33,9 @@ impl Location {
     pub(crate) fn of(store: &StoreRecord, all: &[[&str; 3]], settings: &ClusterSettings) -> Location {
         let labels = store.location();
         let first_with = |level: usize| all.iter().position(|other| other[..=level] == labels[..=level]);
-        Location {
-            domains: [0, 1, 2].map(|level| first_with(level).unwrap_or(all.len())),
-            is_preferred: settings.prefers(store),
-        }
+        let domains = [0, 1, 2].map(|level| first_with(level).unwrap_or(all.len()));
+        let outer = (0..2).find(|level| all.iter().any(|other| other[*level] != labels[*level])).unwrap_or(2);
+        Location { domains, outer_domain: domains[outer], is_preferred: settings.prefers(store) }
     }
 }
 
@@ -56,7 +57,7 @@ pub(super) fn spread(view: &mut ClusterView<'_>, goals: &mut Goals) {
     }
     let has_preference = view.stores.values().any(|store| store.location.is_preferred);
     view.take_goals(goals, |view, summary| {
-        (summary.is_healthy() && !view.is_in_own_zones(summary.region, has_preference))
+        (summary.is_healthy() && !view.is_in_own_domains(summary.region, has_preference))
             .then(|| spread_region(view, summary.region, summary.pinned_leader(), &mut settled))?
     });
 }
@@ -147,14 +148,14 @@ pub(super) fn exchanged(voters: &[StoreId], from: StoreId, to: StoreId) -> Vec<S
 
 impl ClusterView<'_> {
     /// Returns true only if no set of stores has less colocation. It is quick, for every look asks it of every region.
-    fn is_in_own_zones(&self, region: &Region, has_preference: bool) -> bool {
-        let (mut zones, mut is_led_well) = (0_u128, !has_preference);
+    fn is_in_own_domains(&self, region: &Region, has_preference: bool) -> bool {
+        let (mut domains, mut is_led_well) = (0_u128, !has_preference);
         for peer in &region.peers {
             let location = &self.store(peer.store_id).location;
-            zones |= 1 << (location.domains[0] % 128);
+            domains |= 1 << (location.outer_domain % 128);
             is_led_well |= location.is_preferred && peer.role == PeerRole::Voter;
         }
-        is_led_well && zones.count_ones() as usize == region.peers.len()
+        is_led_well && domains.count_ones() as usize == region.peers.len()
     }
 
     pub(super) fn colocation(&self, voters: &[StoreId]) -> Colocation {

@@ -29,8 +29,8 @@ pub(super) struct Movable<'a> {
     /// The places of the regions that can spare a voter, for each store that has one.
     by_store: BTreeMap<StoreId, Vec<usize>>,
     moved: BTreeSet<RegionId>,
-    /// The answers of [`Movable::may_enter_zone`].
-    zones: RefCell<BTreeMap<(StoreId, usize), bool>>,
+    /// The answers of [`Movable::may_enter_domain`].
+    domains: RefCell<BTreeMap<(StoreId, usize), bool>>,
 }
 
 /// A voter that goes from one store to another.
@@ -63,7 +63,7 @@ impl<'a> Movable<'a> {
                 free.for_each(|peer| by_store.entry(peer.store_id).or_default().push(at));
             }
         }
-        Movable { regions, by_store, moved: BTreeSet::new(), zones: RefCell::default() }
+        Movable { regions, by_store, moved: BTreeSet::new(), domains: RefCell::default() }
     }
 
     /// Returns to the view the regions that do not move.
@@ -98,7 +98,7 @@ impl<'a> Movable<'a> {
     ) -> impl Iterator<Item = &RegionSummary<'a>> {
         let target = view.store(to);
         let is_same_place = view.store(from).location == target.location;
-        let places = self.by_store.get(&from).filter(|_| self.may_enter_zone(view, from, to));
+        let places = self.by_store.get(&from).filter(|_| self.may_enter_domain(view, from, to));
         let places = places.map_or(&[][..], Vec::as_slice);
         let start =
             tie_break(view.seed, RegionId(view.counted(to) as u64), from).checked_rem(places.len() as u64);
@@ -111,17 +111,17 @@ impl<'a> Movable<'a> {
         })
     }
 
-    /// Returns whether any voter on `from` may go to the zone of `to`. Mostly none may, for any store there.
-    fn may_enter_zone(&self, view: &ClusterView<'_>, from: StoreId, to: StoreId) -> bool {
-        let zone_of = |id| view.store(id).location.domains[0];
-        let (old, new) = (zone_of(from), zone_of(to));
+    /// Returns whether any voter on `from` may go to the zone, or else the rack or host, of `to`. Mostly none may, for any store there.
+    fn may_enter_domain(&self, view: &ClusterView<'_>, from: StoreId, to: StoreId) -> bool {
+        let domain_of = |id| view.store(id).location.outer_domain;
+        let (old, new) = (domain_of(from), domain_of(to));
         let may_enter = |at: &usize| {
             let peers = &self.regions[*at].region.peers;
-            let count = |zone| peers.iter().filter(|peer| zone_of(peer.store_id) == zone).count();
+            let count = |domain| peers.iter().filter(|peer| domain_of(peer.store_id) == domain).count();
             count(new) < count(old)
         };
         let find = || self.by_store.get(&from).into_iter().flatten().any(may_enter);
-        old == new || *self.zones.borrow_mut().entry((from, new)).or_insert_with(find)
+        old == new || *self.domains.borrow_mut().entry((from, new)).or_insert_with(find)
     }
 
     /// Adds the goal of a move and counts with it from now on: the region does not move again.

@@ -166,7 +166,8 @@ impl Cluster {
             }
             ["register", name] => format!("{name} has id {}", self.register(name)?),
             ["register", name, "beside", other] => {
-                let address = format!("{other}:{}", self.stores.len() + 1);
+                let address =
+                    format!("{}{}", self.stores[&self.store_id(other)].record.address, self.stores.len());
                 format!("{name} has id {}", self.register_at(name, address)?)
             }
             ["obey-all"] => {
