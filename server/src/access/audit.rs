@@ -1,5 +1,5 @@
-//! The audit trail: one line of JSON for each change of the cluster, each deletion of a range of transactional keys, and each
-//! refusal. No line holds a value, and the only keys are the bounds of a deleted range.
+//! The audit trail: one line of JSON for each change of the cluster, each deletion of a range of keys, and each refusal.
+//! No line holds a value, and the only keys are the bounds of a deleted range.
 //!
 //! Files rotate, so a caller that makes many lines could push those of others out. Therefore nothing that a client or a stranger
 //! can cause shares a file with operators' changes. And their lines beyond a daily [quota](super::quota) go to a file of their own.

@@ -154,8 +154,7 @@ impl Caller {
         })
     }
 
-    /// Returns a command if the caller may use all of its keys. The deletion of a range of transactional keys goes into the
-    /// audit trail, because it also removes the versions from which a mistake could be undone.
+    /// Returns a command if the caller may use all of its keys. The deletion of a range goes into the audit trail.
     pub(crate) fn permit_write(
         &self,
         method: &str,
@@ -164,11 +163,17 @@ impl Caller {
     ) -> Result<Command, String> {
         let mut command = command.map_err(|error| error.to_string())?;
         self.check_write(method, has_session, &mut command)?;
-        if let Some(TxnCommand::DeleteRange(range)) = command.txn() {
-            let target = range_target(&range.start_key, &range.end_key);
-            self.access.audit.record_client_change(&self.origin(), method, &target, "requested");
+        if let (Command::DeleteRange { range }, _) | (_, Some(TxnCommand::DeleteRange(range))) =
+            (&command, command.txn())
+        {
+            self.record_deletion(method, &range_target(&range.start_key, &range.end_key));
         }
         Ok(command)
+    }
+
+    /// Records the deletion of a range before it runs, so that it has a line even if its outcome stays unknown.
+    pub(crate) fn record_deletion(&self, method: &str, target: &str) {
+        self.access.audit.record_client_change(&self.origin(), method, target, "requested");
     }
 
     /// Checks that the caller may use all keys of a command, whose open ranges it cuts to those keys.

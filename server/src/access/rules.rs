@@ -56,6 +56,7 @@ const RULES: &[(&str, &[&str], Rule)] = &[
     (ADMIN, &["SplitRegion", "MergeRegions", "PinRegions", "CompactRegion", "CancelOperation"], OPERATE),
     (ADMIN, &["Drain", "Resign", "ForgetStore", "SetBalancing", "ChangeSettings", "Rehearse"], OPERATE),
     (ADMIN, &["Introduce", "FinalizeUpgrade", "Reclaim", "ReleaseSafePoint"], OPERATE),
+    (ADMIN, &["RecordDeletion"], USE),
     (ADMIN, &["AllocateIds", "VerifyRegion"], Rule::For(&[Operator])),
     // A store passes an operator's call on to the bootstrap store.
     (ADMIN, &["Init"], Rule::Change(&[Operator, Store])),

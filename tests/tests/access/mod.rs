@@ -2,6 +2,7 @@
 
 mod attacks;
 mod certificates;
+mod deletions;
 mod files;
 mod forgeries;
 mod intruders;

@@ -58,6 +58,7 @@ fn allowed(path: &str) -> &'static [&'static str] {
         _ if has(&["ClusterStatus", "/List", "GetVitals", "GetHistory"]) || PAGES.contains(&path) => {
             &["store-1", "operator", "reader"]
         }
+        _ if has(&["RecordDeletion"]) => &["client", "operator"],
         _ if has(&["/sheaf.admin.", "Split", "Scatter"]) => &["operator"],
         _ => &["client", "operator"],
     }

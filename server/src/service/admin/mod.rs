@@ -33,7 +33,7 @@ use self::{
     introduce::introduce,
 };
 use crate::{
-    access::{Caller, audited, pins_target, settings_target},
+    access::{Caller, audited, pins_target, range_target, settings_target},
     operator::{self, OperationFilter, RegionFilter, cluster_status, drains, route_of},
     service::{
         deadline::responder,
@@ -536,6 +536,16 @@ impl admin_server::Admin for Admin {
         })
         .await?;
         Ok(Response::new(admin::ReleaseSafePointResponse {}))
+    }
+
+    async fn record_deletion(
+        &self,
+        request: Request<admin::RecordDeletionRequest>,
+    ) -> Reply<admin::RecordDeletionResponse> {
+        let admin::RecordDeletionRequest { start_key, end_key, keyspace } = request.get_ref();
+        let place = if keyspace.is_empty() { String::new() } else { format!(" in keyspace {keyspace:?}") };
+        Caller::of(&request).record_deletion("record_deletion", &(range_target(start_key, end_key) + &place));
+        Ok(Response::new(admin::RecordDeletionResponse {}))
     }
 
     async fn rehearse(&self, request: Request<wire::Rehearse>) -> Reply<wire::RehearseResponse> {
