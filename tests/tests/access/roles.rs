@@ -94,7 +94,8 @@ async fn every_method_and_page_answers_its_roles_and_no_others() -> Result<()> {
                     .await
                     .err();
             let code = status.as_ref().map_or(Code::Ok, tonic::Status::code);
-            ensure!(code != Code::Unimplemented, "{path} has no rule");
+            let is_unknown = status.as_ref().is_some_and(|it| it.message().contains("no such method"));
+            ensure!(!is_unknown, "{path} has no rule");
             let is_refused = [Code::PermissionDenied, Code::Unauthenticated].contains(&code);
             ensure!(is_refused != allowed(path).contains(&name), "{name} calls {path}: {status:?}");
             ensure!(!is_refused || status.is_some_and(|status| status.message().contains("needs the role")));

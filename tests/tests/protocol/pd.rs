@@ -155,10 +155,47 @@ async fn an_unsupported_method_or_page_fails_with_its_name() -> Result<()> {
         ("DELETE", "/pd/api/v1/store/1", 400),
     ] {
         let (mut stream, mut answer) = (TcpStream::connect(&cluster.addresses()[0]).await?, String::new());
-        let request = format!("{method} {path} HTTP/1.1\r\nhost: store\r\nconnection: close\r\n\r\n");
+        let request = format!("{method} {path} HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n");
         stream.write_all(request.as_bytes()).await?;
         stream.read_to_string(&mut answer).await?;
         ensure!(answer.starts_with(&format!("HTTP/1.1 {status}")) && answer.contains(path), "{answer}");
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_read_of_metadata_fails_with_its_name_unless_stock_clients_need_it() -> Result<()> {
+    use prost::Message;
+    use proto::{etcdserverpb::RangeRequest, meta_storagepb::GetRequest};
+
+    const SAFE_POINT: &str = "/tidb/store/gcworker/saved_safe_point";
+    let cluster = alone(Options::default()).await?;
+    cluster.client().await?.put("/cfg/a", "hello").await?;
+    let etcd = |key: &'static str, end: &'static str, revision| {
+        let request = RangeRequest { key: key.into(), range_end: end.into(), revision };
+        ("/etcdserverpb.KV/Range", request.encode_to_vec())
+    };
+    let meta = |key: &'static str, end: &'static str| {
+        let request = GetRequest { key: key.into(), range_end: end.into(), ..GetRequest::default() };
+        ("/meta_storagepb.MetaStorage/Get", request.encode_to_vec())
+    };
+    for ((method, request), is_served) in [
+        (etcd(SAFE_POINT, "", 0), true),
+        (etcd("/keyspaces/tidb/1/tidb/store/gcworker/saved_safe_point", "", 0), true),
+        (etcd("/cfg/a", "", 0), false),
+        (etcd("health", "", 0), false),
+        (etcd(SAFE_POINT, "\0", 0), false),
+        (etcd(SAFE_POINT, "", 7), false),
+        (meta("/ms/7/resource-manager/primary", ""), true),
+        (meta("/ms/7/router/registry/", "/ms/7/router/registry0"), true),
+        (meta("/cfg/a", ""), false),
+        (meta("/ms/", "\0"), false),
+        (meta("/ms/", "/z"), false),
+    ] {
+        let asked = request.escape_ascii().to_string();
+        let refusal = unary(&cluster.channel(0).await?, method, request).await.err();
+        let is_named = |it: tonic::Status| it.code() == Code::Unimplemented && it.message().contains(method);
+        assert_eq!(refusal.map(is_named), (!is_served).then_some(true), "{asked}");
     }
     Ok(())
 }

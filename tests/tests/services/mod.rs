@@ -269,7 +269,8 @@ async fn health_http_and_operators() {
     let (cluster, api) = single(KeyMode::Raw).await;
     let health = HealthClient::new(api.channel.clone()).check(HealthCheckRequest::default()).await;
     assert_eq!(health.expect("answered").into_inner().status, 1);
-    let meta = MetaStorageClient::new(api.channel.clone()).get(meta::GetRequest::default()).await;
+    let primary = meta::GetRequest { key: "/ms/7/resource-manager/primary".into(), ..Default::default() };
+    let meta = MetaStorageClient::new(api.channel.clone()).get(primary).await;
     assert!(meta.expect("answered").into_inner().kvs.is_empty());
     let load = LoadKeyspaceRequest { header: api.header(), name: "DEFAULT".into() };
     let load =

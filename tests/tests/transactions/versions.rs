@@ -166,8 +166,26 @@ async fn etcds_calls_name_every_store_and_the_safe_point() -> Result<()> {
         let urls: BTreeSet<_> =
             members.into_iter().filter(|it| !it.name.is_empty()).flat_map(|it| it.client_ur_ls).collect();
         assert_eq!(urls, cluster.addresses().iter().map(|address| format!("http://{address}")).collect());
-        let request = RangeRequest { key: "/tidb/store/gcworker/saved_safe_point".into() };
+        let request =
+            RangeRequest { key: "/tidb/store/gcworker/saved_safe_point".into(), ..Default::default() };
         assert_eq!(KvClient::new(channel).range(request).await?.into_inner().kvs[0].value, "0");
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_client_with_a_prefix_is_told_that_it_holds_no_safe_point() -> Result<()> {
+    let options = Options { stores: 1, keys: KeyMode::Txn, has_tls: true, ..Options::default() };
+    let cluster = Cluster::start(options).await?;
+    cluster.cert("client app --prefix shop/")?;
+    let safe_point = cluster.client().await?.timestamp().await?.0;
+    let channel = cluster.credentials("app")?.channel(&cluster.addresses()[0]).map_err(anyhow::Error::msg)?;
+    // A collector only asks how far it may go.
+    for (service, refusal) in [("copy", Some(tonic::Code::PermissionDenied)), ("gc_worker", None)] {
+        let request =
+            UpdateServiceGcSafePointRequest { header: None, service_id: service.into(), ttl: 60, safe_point };
+        let answer = PdClient::new(channel.clone()).update_service_gc_safe_point(request).await;
+        assert_eq!(answer.err().map(|status| status.code()), refusal, "{service}");
     }
     Ok(())
 }

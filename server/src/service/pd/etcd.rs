@@ -22,14 +22,17 @@ impl Etcd {
 #[tonic::async_trait]
 impl wire::kv_server::Kv for Etcd {
     async fn range(&self, request: Request<wire::RangeRequest>) -> Reply<wire::RangeResponse> {
-        let key = request.into_inner().key;
+        let wire::RangeRequest { key, range_end, revision } = request.into_inner();
+        // An empty answer would tell a program that was written for etcd that its keys do not exist.
+        if !key.ends_with(SAFE_POINT_KEY) || !range_end.is_empty() || revision > 0 {
+            return Err(Status::unimplemented(
+                "/etcdserverpb.KV/Range: Sheaf does not support etcd's API, except for the present safe point of transactions: \
+                 read keys with a client of TiKV",
+            ));
+        }
         let value = self.0.access.settings.borrow().safe_points.txn.to_string().into();
-        let found = key.ends_with(SAFE_POINT_KEY).then(|| KeyValue { key, value, ..KeyValue::default() });
-        Ok(Response::new(wire::RangeResponse {
-            header: self.header()?,
-            count: found.is_some().into(),
-            kvs: Vec::from_iter(found),
-        }))
+        let kvs = vec![KeyValue { key, value, ..KeyValue::default() }];
+        Ok(Response::new(wire::RangeResponse { header: self.header()?, count: 1, kvs }))
     }
 }
 

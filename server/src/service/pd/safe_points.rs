@@ -64,6 +64,12 @@ pub(super) async fn update_service(
     let service =
         service.ok_or_else(|| Status::invalid_argument("the id of a service must be text in UTF-8"))?;
     let (service_ts, is_collector) = (Timestamp(request.safe_point), service == COLLECTOR);
+    // A success would let the service rely on versions that nothing holds.
+    if caller.is_limited() && !is_collector {
+        let text =
+            "the safe point of a service holds for all keys: it needs a client without prefixes".to_owned();
+        return Err(Status::permission_denied(caller.refuse("UpdateServiceGCSafePoint", "prefix", text)));
+    }
     let service_life =
         Duration::from_secs(u64::try_from(request.ttl).ok().filter(|_| !is_collector).unwrap_or(0));
     let points = change(
