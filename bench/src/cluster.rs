@@ -8,7 +8,8 @@ use client::{Client, Credentials, KeyRange, Options, PeerIdentity, Region, core:
 use ctl::{Code, Failure, Moment};
 use net::address_of;
 use proto::pdpb::{
-    GetAllStoresRequest, GetMembersRequest, RequestHeader, ScatterRegionRequest, pd_client::PdClient,
+    GetAllStoresRequest, GetMembersRequest, GetStoreRequest, RequestHeader, ScatterRegionRequest,
+    pd_client::PdClient,
 };
 use tokio::time::timeout;
 
@@ -288,6 +289,15 @@ async fn list_stores(client: &Client, credentials: &Credentials) -> Result<Vec<S
         let Ok(Ok(answer)) = timeout(SCRAPE_TIMEOUT, question).await else { continue };
         let mut stores = answer.into_inner().stores;
         stores.sort_by_key(|store| store.id);
+        // The list lacks the address of a store that is down, which may come back during the run.
+        for store in stores.iter_mut().filter(|store| store.address.is_empty()) {
+            let question = placement.get_store(GetStoreRequest { header, store_id: store.id });
+            if let Ok(Ok(answer)) = timeout(SCRAPE_TIMEOUT, question).await
+                && let Some(whole) = answer.into_inner().store
+            {
+                *store = whole;
+            }
+        }
         let store = |store: proto::metapb::Store| Store {
             id: store.id,
             build: format!("{} ({:.7})", store.version, store.git_hash),

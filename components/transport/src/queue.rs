@@ -34,14 +34,27 @@ struct Backlog {
     reservation: Option<Reservation>,
     /// Raised with every connection. The stream of an older one gets no more messages.
     generation: u64,
-    /// True if the last attempt to reach the store failed.
-    is_down: bool,
+    link: LinkState,
+}
+
+/// The result of the last attempt to reach the store.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum LinkState {
+    /// The first attempt is under way.
+    Untried,
+    Open,
+    Down,
 }
 
 impl LaneQueue {
     pub(crate) fn new(lane: Lane, metrics: Arc<LaneMetrics>) -> LaneQueue {
-        let state =
-            Backlog { messages: Vec::new(), bytes: 0, reservation: None, generation: 0, is_down: false };
+        let state = Backlog {
+            messages: Vec::new(),
+            bytes: 0,
+            reservation: None,
+            generation: 0,
+            link: LinkState::Untried,
+        };
         LaneQueue {
             bytes_max: queue_bytes_max(lane),
             metrics,
@@ -68,7 +81,7 @@ impl LaneQueue {
         let bytes_max = self.bytes_max.min(share.unwrap_or(usize::MAX));
         {
             let mut state = self.state.lock();
-            if state.is_down {
+            if state.link == LinkState::Down {
                 drop(state);
                 self.metrics.on_dropped(DropReason::Unreachable, messages.len());
                 return;
@@ -139,14 +152,14 @@ impl LaneQueue {
         state.generation
     }
 
-    /// Returns whether the last attempt to reach the store has failed.
-    pub(crate) fn is_down(&self) -> bool {
-        self.state.lock().is_down
+    /// Returns whether the store has accepted the lane, and its connection has not failed since.
+    pub(crate) fn is_open(&self) -> bool {
+        self.state.lock().link == LinkState::Open
     }
 
     /// Records that the lane is open.
     pub(crate) fn on_open(&self) {
-        self.state.lock().is_down = false;
+        self.state.lock().link = LinkState::Open;
     }
 
     /// Records that the connection failed, and drops the queued messages, which would be outdated after the next
@@ -154,7 +167,7 @@ impl LaneQueue {
     pub(crate) fn on_down(&self) {
         let dropped = {
             let mut state = self.state.lock();
-            state.is_down = true;
+            state.link = LinkState::Down;
             state.generation += 1;
             state.bytes = 0;
             state.reservation = None;

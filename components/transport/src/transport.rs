@@ -124,11 +124,11 @@ impl GrpcTransport {
         known.into_iter().filter(is_unheard).map(|(id, _)| id).collect()
     }
 
-    /// Returns whether this store is `id`, or has lanes to it at this address and none has failed.
+    /// Returns whether this store is `id`, or all its lanes to that store are open at this address.
     #[must_use]
     pub fn reaches(&self, id: StoreId, address: &str) -> bool {
         let is_up = |links: &StoreLinks| {
-            *links.address.borrow() == address && !links.queues.iter().any(|queue| queue.is_down())
+            *links.address.borrow() == address && links.queues.iter().all(|queue| queue.is_open())
         };
         id == self.shared.identity.store_id || self.shared.links.read().get(&id).is_some_and(is_up)
     }

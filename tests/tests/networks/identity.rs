@@ -113,13 +113,19 @@ async fn a_stock_client_destroys_no_range_of_the_cluster_at_a_dead_stores_addres
     let destroyed = client.unsafe_destroy_range("a".to_owned().."z".to_owned()).await;
     other.sheaf("key get user/1", 0).await?;
     ensure!(destroyed.is_err());
-    let listed = PdClient::new(one.channel(0).await?).get_all_stores(GetAllStoresRequest::default()).await?;
-    let stores = listed.into_inner().stores;
-    ensure!(
-        stores.len() == 3 && stores.iter().all(|it| it.address.is_empty() == (it.id == id)),
-        "{stores:?}"
-    );
-    Ok(())
+    let omits_address = async |one: &Cluster| {
+        let mut placement = PdClient::new(one.channel(0).await?);
+        let stores = placement.get_all_stores(GetAllStoresRequest::default()).await?.into_inner().stores;
+        ensure!(
+            stores.len() == 3 && stores.iter().all(|it| it.address.is_empty() == (it.id == id)),
+            "{stores:?}"
+        );
+        Ok(())
+    };
+    omits_address(&one).await?;
+    // A stalled store answers no hello, but carries a deletion out later.
+    other.signal(0, Signal::STOP)?;
+    omits_address(&one).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -1,14 +1,14 @@
 //! The list of all stores.
 //!
 //! Stock clients fetch it before each `UnsafeDestroyRange`, and send that request to every address. It names neither a cluster nor
-//! a peer, so its receiver cannot refuse it. The list therefore omits an address that another cluster has taken over.
+//! a peer, so its receiver cannot refuse it. The list therefore has an address only if this cluster answers there. A host
+//! that does not answer may be a stalled store of another cluster.
 
 use futures::future::join_all;
 use placement::GetAllStores;
 use proto::metapb;
 use tokio::time::timeout;
-use tonic::{Code, Status};
-use transport::HelloError;
+use tonic::Status;
 use types::{StoreRecord, StoreState};
 
 use super::{convert::store, status_of};
@@ -24,7 +24,7 @@ pub(super) async fn list_stores(
 ) -> Result<Vec<metapb::Store>, Status> {
     let statuses = running.call(request).await.map_err(status_of)?;
     let checked = statuses.into_iter().map(|mut status| async move {
-        if is_taken_over(state, running, &status.record).await {
+        if !is_confirmed(state, running, &status.record).await {
             status.record.address.clear();
             status.record.status_address.clear();
         }
@@ -33,15 +33,14 @@ pub(super) async fn list_stores(
     Ok(join_all(checked).await)
 }
 
-async fn is_taken_over(state: &State, running: &Running, record: &StoreRecord) -> bool {
-    // Clients skip removed stores.
-    if record.state == StoreState::Removed || running.transport.reaches(record.id, &record.address) {
+/// Returns whether an open link or a hello shows this cluster at the address of a store.
+async fn is_confirmed(state: &State, running: &Running, record: &StoreRecord) -> bool {
+    if record.state == StoreState::Removed {
         return false;
     }
-    match timeout(PD_SIDE_CALL_TIMEOUT, state.greet(&record.address)).await {
-        Ok(Ok(answer)) => ![0, running.ident.cluster_id.0].contains(&answer.cluster_id),
-        // Two clusters under one CA accept each other's clients, but may refuse each other's stores.
-        Ok(Err(HelloError::Refused(status))) => status.code() == Code::PermissionDenied,
-        Ok(Err(_)) | Err(_) => false,
-    }
+    running.transport.reaches(record.id, &record.address)
+        || matches!(
+            timeout(PD_SIDE_CALL_TIMEOUT, state.greet(&record.address)).await,
+            Ok(Ok(answer)) if answer.cluster_id == running.ident.cluster_id.0
+        )
 }
