@@ -184,7 +184,7 @@ metrics! {
     SERVER_CONNECTIONS = "sheaf_server_connections", Gauge, [], "Open connections of clients, other stores and operators.";
     SERVER_CONNECTIONS_REFUSED = "sheaf_server_connections_refused_total", Counter, [], "Connections that were refused because the store was at its limit of connections.";
     SERVER_CONNECTIONS_EVICTED = "sheaf_server_connections_evicted_total", Counter, [], "Connections of the host with the most that were closed for new ones.";
-    ACCESS_REFUSED = "sheaf_access_refused_total", Counter, ["reason"], "Connections and requests that this store refused because of their certificate or role.";
+    ACCESS_REFUSED = "sheaf_access_refused_total", Counter, ["reason"], "Connections and requests that this store refused because of their certificate, role or user.";
     TLS_HANDSHAKES = "sheaf_tls_handshakes_total", Counter, ["kind"], "Completed handshakes with callers: full or resumed.";
     TLS_RELOADS = "sheaf_tls_reloads_total", Counter, ["result"], "Changes of the certificate files, which this store accepted or refused.";
     TLS_EXPIRY_SECONDS = "sheaf_tls_expiry_timestamp_seconds", Gauge, ["certificate"], "End of the validity of this store's certificate (store) and of the first CA of its chain to expire (ca), in seconds since 1970.";

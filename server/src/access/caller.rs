@@ -32,8 +32,14 @@ pub(crate) struct Caller {
 
 /// The evidence of a caller's identity.
 pub(crate) enum Proof {
-    /// This store runs without TLS, and allows everything.
+    /// This store runs without TLS, and allows this caller everything.
     NotNeeded,
+    /// This store runs without TLS, and serves only its own user and root. The name keeps the caller's lines in the audit trail
+    /// from using up their quota.
+    OtherUser {
+        name: String,
+        text: String,
+    },
     Verified(Certificate),
     Lacking(Flaw),
 }
@@ -70,7 +76,10 @@ impl Caller {
     }
 
     pub(crate) fn name(&self) -> &str {
-        self.certificate().map_or("anonymous", |certificate| &certificate.name)
+        match &self.proof {
+            Proof::Verified(Certificate { name, .. }) | Proof::OtherUser { name, .. } => name,
+            Proof::NotNeeded | Proof::Lacking(_) => "anonymous",
+        }
     }
 
     /// Returns the name under which the caller's connections share a limit.
@@ -113,6 +122,9 @@ impl Caller {
         let (name, needed) = (self.name(), roles[0].name());
         let (kind, state) = match (&self.proof, self.rights.role) {
             (Proof::NotNeeded, _) => return Ok(()),
+            (Proof::OtherUser { text, .. }, _) => {
+                return Err(Status::permission_denied(self.refuse(path, "other_user", text.clone())));
+            }
             (Proof::Lacking(flaw), _) => {
                 let text = format!("{flaw}. This call needs the role {needed}");
                 return Err(Status::unauthenticated(self.refuse(path, flaw.kind, text)));

@@ -9,6 +9,7 @@
 mod audit;
 mod caller;
 mod certificates;
+mod local;
 mod quota;
 mod relayed;
 mod rules;
@@ -33,6 +34,8 @@ pub(crate) use self::{
     audit::{Change, audited, range_target},
     caller::{Caller, Proof},
     certificates::{load_credentials, watch_files},
+    local::prove_local_user,
+    region_view::RegionView,
     relayed::{pins_target, settings_target},
     rules::Rule,
 };

@@ -92,7 +92,7 @@ struct StartArgs {
     /// Check the configuration, the certificates and the data directory, and start nothing.
     #[arg(long)]
     check: bool,
-    /// Allow plaintext beyond the loopback interface.
+    /// Serve everybody without TLS: other machines, and other users of this one.
     #[arg(long)]
     insecure: bool,
     /// Exit when standard input ends: when the parent dies.

@@ -104,7 +104,7 @@ pub(crate) const KEYS: &[Key] = &[
         name: "insecure",
         default: "false",
         range: "true or false",
-        doc: "Allows plaintext beyond the loopback interface.",
+        doc: "Serves everybody without TLS: other machines, and other users of this one.",
         set: |settings, text| boolean(text).map(|insecure| settings.is_insecure = insecure),
     },
     Key {

@@ -4,9 +4,13 @@
 //! allows them without a question as long as they look like those of a form. So the store answers gRPC only over HTTP/2 and with
 //! gRPC's content type, which no page can send. And it refuses every request that names the page from which it comes
 //! (`Origin`). Pages that the store itself serves can still read with GET, because browsers then name no origin.
+//!
+//! So can a page whose own host name resolves to the loopback interface (DNS rebinding). Its requests carry that name, so a store
+//! without TLS and without `--insecure` answers GET only under its own names.
 
 use std::{
     convert::Infallible,
+    net::IpAddr,
     sync::Arc,
     task::{Context, Poll},
 };
@@ -19,8 +23,10 @@ use axum::{
 use futures::{FutureExt, future::BoxFuture};
 use http::{
     HeaderMap, HeaderValue, Method, Request, StatusCode, Version,
-    header::{CONTENT_TYPE, ORIGIN},
+    header::{CONTENT_TYPE, HOST, ORIGIN},
+    uri::Authority,
 };
+use net::Credentials;
 use store::Account;
 use tonic::Status;
 use tower::Service;
@@ -90,7 +96,8 @@ impl Guard {
 
     /// Returns the answer to a request that no service may see.
     fn refusal<B>(&self, request: &Request<B>, rule: Option<Rule>) -> Option<Response> {
-        if let Err((status, text)) = check_form(request.method(), request.version(), request.headers()) {
+        let form = check_form(request.method(), request.version(), request.headers());
+        if let Err((status, text)) = form.and_then(|()| self.check_host(request)) {
             // PD's client would retry after the other statuses.
             if status != StatusCode::FORBIDDEN && request.uri().path().starts_with("/pd/") {
                 let text = Rule::unsupported(&format!("{} {}", request.method(), request.uri().path()));
@@ -127,6 +134,22 @@ impl Guard {
         }
         let text = "the store has as many connections of clients as its open files and its memory allow";
         Some(Status::unavailable(text).into_http())
+    }
+
+    /// Refuses a page under a foreign host name. No web page can send gRPC, whose clients name any host.
+    fn check_host<B>(&self, request: &Request<B>) -> Result<(), Refusal> {
+        if request.method() == Method::POST || !matches!(self.state.credentials, Credentials::Loopback) {
+            return Ok(());
+        }
+        let own = ["localhost", &self.state.address, &self.state.settings.addr];
+        let in_headers = request.headers().get_all(HOST).iter().map(HeaderValue::as_bytes);
+        let mut named = in_headers.chain(request.uri().authority().map(|it| it.as_str().as_bytes()));
+        if named.all(|named| is_own_host(named, &own)) {
+            return Ok(());
+        }
+        let text = "the store does not have this host name: use localhost, an IP address or its advertised host, or start it \
+                    with --certs or --insecure";
+        Err((StatusCode::FORBIDDEN, text))
     }
 
     /// Returns the id of this store's cluster, if it has one and the caller is no stranger.
@@ -280,6 +303,17 @@ fn check_form(method: &Method, version: Version, headers: &HeaderMap) -> Result<
     Ok(())
 }
 
+/// Returns whether `host[:port]` has an IP address, or the host of one of these addresses. A tunnel may change the port.
+fn is_own_host(named: &[u8], own: &[&str]) -> bool {
+    let host_of = |address: &[u8]| {
+        Some(Authority::try_from(address).ok()?.host().trim_end_matches('.').to_ascii_lowercase())
+    };
+    host_of(named).is_some_and(|host| {
+        host.trim_matches(['[', ']']).parse::<IpAddr>().is_ok()
+            || own.iter().any(|own| host_of(own.as_bytes()).as_ref() == Some(&host))
+    })
+}
+
 /// Returns whether this is gRPC's content type, with or without the name of an encoding.
 fn is_grpc(content_type: &[u8]) -> bool {
     match content_type.strip_prefix(b"application/grpc") {
@@ -306,6 +340,21 @@ mod tests {
         match check_form(&method, version, &pairs.collect()) {
             Ok(()) => 200,
             Err((status, _)) => status.as_u16(),
+        }
+    }
+
+    #[test]
+    fn a_host_is_an_ip_address_or_a_whole_name_of_the_store() {
+        let is_own = |named: &str| is_own_host(named.as_bytes(), &["localhost", "db1.example:20160"]);
+        for named in
+            ["localhost", "LocalHost.:1", "127.0.0.1:20160", "[::1]:20160", "[::1]", "db1.example:80"]
+        {
+            assert!(is_own(named), "{named}");
+        }
+        for named in
+            ["", "page.example", "localhost.page.example", "127.0.0.1.page.example:20160", "db1", "a b"]
+        {
+            assert!(!is_own(named), "{named}");
         }
     }
 

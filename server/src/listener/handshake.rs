@@ -2,7 +2,7 @@
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
-use net::{Accepted, Chain, Flaw, Stream};
+use net::{Accepted, Chain, Credentials, Flaw, Stream};
 use telemetry::names;
 use tokio::{
     io::{self, AsyncWriteExt},
@@ -12,7 +12,7 @@ use tokio::{
 };
 
 use crate::{
-    access::{Caller, Proof},
+    access::{Caller, Proof, prove_local_user},
     state::State,
 };
 
@@ -50,7 +50,13 @@ pub(super) async fn greet(
     stream.peek(&mut first).await.ok()?;
     let tls = match (state.credentials.tls(), first == [TLS_FIRST_BYTE]) {
         (Some(tls), true) => Arc::clone(tls),
-        (None, false) => return plain(stream, Proof::NotNeeded),
+        (None, false) if matches!(state.credentials, Credentials::Insecure) => {
+            return plain(stream, Proof::NotNeeded);
+        }
+        (None, false) => {
+            let proof = prove_local_user(&(&stream).into())?;
+            return plain(stream, proof);
+        }
         (Some(_), false) => {
             let text = "the store speaks TLS, and the caller plaintext: connect with a certificate (--certs)";
             return plain(stream, Proof::Lacking(Flaw::new("plaintext", text)));
@@ -80,12 +86,17 @@ pub(super) async fn greet(
     Some(Greeted { stream, caller: caller(verified.map_or_else(Proof::Lacking, Proof::Verified)), chain })
 }
 
-/// Returns when the certificate no longer entitles a caller to its connection.
+/// Returns when a caller is no longer entitled to its connection.
 pub(super) async fn lapsed(state: &State, caller: &Caller, chain: &Chain) {
-    let Some(tls) = state.credentials.tls() else { return std::future::pending().await };
+    let unwelcome = async {
+        match state.credentials.tls() {
+            _ if !caller.is_welcome() => tokio::time::sleep(STRANGER_TIME_MAX).await,
+            Some(tls) => tls.distrusted(chain).await,
+            None => std::future::pending().await,
+        }
+    };
     tokio::select! {
-        () = caller.rights_changed() => {}
-        () = tls.distrusted(chain), if caller.is_welcome() => {}
-        () = tokio::time::sleep(STRANGER_TIME_MAX), if !caller.is_welcome() => {}
+        () = caller.rights_changed(), if caller.certificate().is_some() => {}
+        () = unwelcome => {}
     }
 }

@@ -6,6 +6,7 @@ mod deletions;
 mod files;
 mod forgeries;
 mod intruders;
+mod local;
 mod recovery;
 mod roles;
 mod squatters;
