@@ -11,6 +11,9 @@ const GROUP: usize = 8;
 /// The byte after a full group.
 const FULL: u8 = 0xff;
 
+/// The bytes with which a key names its keyspace. Stock clients misplace a boundary that has only some of them.
+const KEYSPACE_BYTES: usize = 4;
+
 /// The encoding of the empty key. It cannot end a range or a region: decoded, it would mean "no bound".
 pub const EMPTY_KEY: &[u8] = b"\0\0\0\0\0\0\0\0\xf7";
 
@@ -110,9 +113,38 @@ pub fn round_down(key: &[u8]) -> Option<Bytes> {
     })
 }
 
+/// Returns the shortest boundary above the stored key `before` that is not above `key`. Boundaries are shown more widely than
+/// keys, so they should tell no more than they must. Between encoded keys it is an encoded key, and keeps a keyspace whole.
+#[must_use]
+pub fn separator(before: &[u8], key: &[u8]) -> Bytes {
+    let shorten = |before: &[u8], key: &[u8], bytes_min: usize| {
+        let shared_count = before.iter().zip(key).take_while(|(one, other)| one == other).count();
+        Bytes::copy_from_slice(&key[..(shared_count + 1).max(bytes_min).min(key.len())])
+    };
+    match decode_key(before).zip(decode_key(key)) {
+        Some((before, key)) => encode_key(&shorten(&before, &key, KEYSPACE_BYTES)),
+        None => shorten(before, key, 1),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_separator_ends_at_the_first_difference() {
+        for (before, key, raw, decoded) in [
+            ("login/1f00", "login/2abc", "login/2", "login/2"),
+            ("login/", "login/2abc", "login/2", "login/2"),
+            ("12345678a", "12345679b", "12345679", "12345679"),
+            ("r\0\0\x07key", "r\0\x01\0key", "r\0\x01", "r\0\x01\0"),
+            ("", "ab", "a", "ab"),
+        ] {
+            assert_eq!(separator(before.as_bytes(), key.as_bytes()), raw);
+            let [before, key, expected] = [before, key, decoded].map(|key| encode_key(key.as_bytes()));
+            assert_eq!(separator(&before, &key), expected);
+        }
+    }
 
     #[test]
     fn known_encodings() {

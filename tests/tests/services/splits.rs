@@ -157,7 +157,7 @@ async fn operators_split_a_region_evenly() {
     let ids = api.admin().allocate_ids(AllocateIds { count: 1 }).await.expect("answered").into_inner();
     let named = SplitRegionRequest { change_id: ids.first_id, ..at_middle(FIRST_REGION) };
     let done = split(&api, named.clone()).await.expect("it is split");
-    assert_eq!(starts_of(&done), ["", "r\0\0\x000050"]);
+    assert_eq!(starts_of(&done), ["", "r\0\0\x00005"]);
     assert_eq!(done.change_id, ids.first_id);
     // A request with the same id returns the same answer, even if it asks for another split.
     for again in [named, SplitRegionRequest { change_id: ids.first_id, ..into_parts(FIRST_REGION, 7) }] {
@@ -166,7 +166,7 @@ async fn operators_split_a_region_evenly() {
     let child = done.regions[1].clone();
     let current = SplitRegionRequest { epoch: child.epoch, ..into_parts(child.id, 5) };
     let done = split(&api, current.clone()).await.expect("it is split");
-    let keys = ["r\0\0\x000050", "r\0\0\x000060", "r\0\0\x000070", "r\0\0\x000080", "r\0\0\x000090"];
+    let keys = ["r\0\0\x00005", "r\0\0\x00006", "r\0\0\x00007", "r\0\0\x00008", "r\0\0\x00009"];
     assert_eq!(starts_of(&done), keys);
     let stale = split(&api, current).await.expect_err("another epoch");
     assert_eq!(stale.code(), Code::FailedPrecondition);

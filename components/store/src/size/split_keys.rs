@@ -5,11 +5,11 @@
 //! equal ones by one distance at the most, and a region with few keys can be divided at each of them.
 
 use bytes::Bytes;
-use types::RegionSize;
+use types::{RegionSize, memcomparable::separator};
 
 use crate::limits::SAMPLED_KEYS_MAX;
 
-/// A key at which a region can be divided.
+/// A key at which a region can be divided: the shortest one between two of its keys.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct SplitKey {
     pub(crate) key: Bytes,
@@ -21,6 +21,7 @@ pub(crate) struct SplitKey {
 #[derive(Debug)]
 pub(crate) struct KeySampler {
     seen: RegionSize,
+    last_key: Vec<u8>,
     split_keys: Vec<SplitKey>,
     distance_bytes: u64,
 }
@@ -34,7 +35,12 @@ pub(crate) struct Counted {
 
 impl KeySampler {
     pub(crate) fn new() -> KeySampler {
-        KeySampler { seen: RegionSize::default(), split_keys: Vec::new(), distance_bytes: 1 }
+        KeySampler {
+            seen: RegionSize::default(),
+            last_key: Vec::new(),
+            split_keys: Vec::new(),
+            distance_bytes: 1,
+        }
     }
 
     /// Takes the next user key, with the size of all its rows.
@@ -42,11 +48,12 @@ impl KeySampler {
         let last_bytes = self.split_keys.last().map_or(0, |split_key| split_key.before.size_bytes);
         // Not at the first key: the first part would be empty.
         if self.seen.key_count > 0 && self.seen.size_bytes - last_bytes >= self.distance_bytes {
-            self.split_keys.push(SplitKey { key: Bytes::copy_from_slice(key), before: self.seen });
+            self.split_keys.push(SplitKey { key: separator(&self.last_key, key), before: self.seen });
             if self.split_keys.len() == SAMPLED_KEYS_MAX {
                 self.thin();
             }
         }
+        key.clone_into(&mut self.last_key);
         self.seen += RegionSize { size_bytes, key_count: 1 };
     }
 
@@ -139,8 +146,19 @@ mod tests {
     fn numbers(split_keys: &[SplitKey]) -> Vec<u64> {
         split_keys
             .iter()
-            .map(|split_key| String::from_utf8_lossy(&split_key.key).parse().expect("keys are numbers"))
+            .map(|split_key| format!("{:0<8}", String::from_utf8_lossy(&split_key.key)))
+            .map(|first_key| first_key.parse().expect("keys are numbers"))
             .collect()
+    }
+
+    #[test]
+    fn a_split_key_shows_no_more_of_a_key_than_it_must() {
+        let mut sampler = KeySampler::new();
+        for key in ["login/1f00", "login/2abc", "login/2b77", "shop/fruit"] {
+            sampler.visit(key.as_bytes(), 1);
+        }
+        let keys: Vec<_> = sampler.finish().divide(4).into_iter().map(|split_key| split_key.key).collect();
+        assert_eq!(keys, ["login/2", "login/2b", "s"]);
     }
 
     #[test]

@@ -89,6 +89,11 @@ fn key(number: u32) -> Bytes {
     format!("{number:04}").into()
 }
 
+/// Returns the shortest key between a number and the one before it.
+fn bound(number: u32) -> Bytes {
+    format!("{number:04}").trim_end_matches('0').to_owned().into()
+}
+
 #[test]
 fn keys_are_found_that_divide_a_region_evenly() {
     let mut cluster = Cluster::with_stores(1);
@@ -97,10 +102,10 @@ fn keys_are_found_that_divide_a_region_evenly() {
     // The count needs more than one slice.
     put_numbers(&mut cluster, 0..6_000);
     let found = cluster.find_split_keys(FIRST, RegionId::FIRST, 2).expect("it is there");
-    assert_eq!((found.keys.as_slice(), found.region.id), (&[key(3_000)][..], RegionId::FIRST));
+    assert_eq!((found.keys.as_slice(), found.region.id), (&[bound(3_000)][..], RegionId::FIRST));
     assert_eq!(found.size, RegionSize { size_bytes: 54_000, key_count: 6_000 });
     let parts = cluster.find_split_keys(FIRST, RegionId::FIRST, 4).expect("it is there");
-    assert_eq!(parts.keys, [key(1_500), key(3_000), key(4_500)]);
+    assert_eq!(parts.keys, [bound(1_500), bound(3_000), bound(4_500)]);
     for (region_id, part_count) in [(RegionId::PLACEMENT, 2), (RegionId::FIRST, 1), (RegionId::FIRST, 257)] {
         let refused = cluster.find_split_keys(FIRST, region_id, part_count);
         assert!(matches!(refused, Err(Error::Invalid(_))), "{refused:?}");
@@ -110,7 +115,7 @@ fn keys_are_found_that_divide_a_region_evenly() {
     assert_eq!(cluster.admin(FIRST, split), Ok(()));
     let found = cluster.find_split_keys(FIRST, RegionId::FIRST, 2).expect("it is there");
     assert_eq!(found.last_split, Some(LastSplit { change_id: 7, keys: vec![key(3_000)] }));
-    assert_eq!((found.keys.as_slice(), found.size.key_count), (&[key(1_500)][..], 3_000));
+    assert_eq!((found.keys.as_slice(), found.size.key_count), (&[bound(1_500)][..], 3_000));
     let nowhere = cluster.find_split_keys(FIRST, RegionId(77), 2);
     assert_eq!(nowhere, Err(Error::RegionNotFound(RegionId(77))));
 }
@@ -125,7 +130,7 @@ fn a_leader_wants_a_region_to_be_split_that_holds_too_much() {
     put_numbers(&mut cluster, 100..101);
     cluster.advance(Duration::from_millis(10));
     let epoch = cluster.region(FIRST).epoch;
-    let report = OversizedRegion { region_id: RegionId::FIRST, epoch, keys: vec![key(50)] };
+    let report = OversizedRegion { region_id: RegionId::FIRST, epoch, keys: vec![bound(50)] };
     assert_eq!(cluster.take_oversized().as_slice(), std::slice::from_ref(&report), "by the leader only");
     // No split follows, so the leader repeats its report at growing intervals, and finally stops.
     cluster.advance(Duration::from_secs(70));
@@ -141,7 +146,7 @@ fn a_region_that_is_many_times_too_large_is_divided_at_once() {
     cluster.resume(FIRST, "sizer");
     cluster.advance(Duration::from_millis(10));
     let keys = cluster.take_oversized().pop().expect("it is wanted").keys;
-    assert_eq!(keys, (1..12).map(key).collect::<Vec<_>>(), "as often as there are keys");
+    assert_eq!(keys, (1..12).map(bound).collect::<Vec<_>>(), "as often as there are keys");
 }
 
 #[test]
@@ -155,10 +160,10 @@ fn parts_of_a_wanted_split_are_known_exactly_where_they_are_led() {
     assert_eq!(size(&cluster, FIRST, RegionId::FIRST), held, "it was counted for that");
     put_numbers(&mut cluster, 51..101);
     cluster.advance(Duration::from_millis(10));
-    assert_eq!(cluster.take_oversized().pop().map(|report| report.keys), Some(vec![key(50)]));
+    assert_eq!(cluster.take_oversized().pop().map(|report| report.keys), Some(vec![bound(50)]));
     // The store has not counted this pair yet. Each part gets half of the uncounted bytes.
     put_numbers(&mut cluster, 101..102);
-    let split = cluster.split_at(FIRST, "0050", 7);
+    let split = cluster.split_at(FIRST, "005", 7);
     assert_eq!(cluster.admin(FIRST, split), Ok(()));
     cluster.advance(Duration::from_millis(10));
     let parts = |cluster: &Cluster| [RegionId::FIRST, CHILD].map(|id| size(cluster, FIRST, id));
@@ -198,7 +203,7 @@ fn nothing_is_wanted_while_the_peers_change() {
     cluster.heal(StoreId(1_001));
     cluster.advance(Duration::from_secs(5));
     let report = cluster.take_oversized().pop().expect("it is wanted now");
-    assert_eq!((report.epoch, report.keys), (cluster.region(FIRST).epoch, vec![key(50)]));
+    assert_eq!((report.epoch, report.keys), (cluster.region(FIRST).epoch, vec![bound(50)]));
 }
 
 #[test]

@@ -6,7 +6,7 @@
 use std::{cmp::Reverse, collections::BTreeMap};
 
 use bytes::Bytes;
-use types::{Instant, RegionId, Term};
+use types::{Instant, RegionId, Term, memcomparable::separator};
 
 use crate::core::{
     api::protocol::{BusyRegion, Spread, Traffic},
@@ -101,7 +101,9 @@ fn spread_of(keys: &[Bytes], earlier_middle: Option<Bytes>) -> Spread {
         return Spread::OneKey(median.clone());
     }
     match (find_middle(keys), earlier_middle) {
-        (Some(middle), Some(earlier)) if divides(keys, &earlier) => Spread::Middle(middle.clone()),
+        (Some(middle), Some(earlier)) if divides(keys, &earlier) => {
+            Spread::Middle(separator(&keys[keys.partition_point(|key| key < middle) - 1], middle))
+        }
         (Some(_), Some(earlier)) if earlier < keys[0] => Spread::Ascending,
         _ => Spread::Unknown,
     }
@@ -149,7 +151,7 @@ mod tests {
         assert_eq!(spread(0..20, 20..40), Spread::Ascending);
         assert_eq!(spread(20..40, 0..20), Spread::Unknown);
         assert_eq!(spread(0..20, (0..5).chain([7; 15])), Spread::OneKey("007".into()));
-        assert_eq!(spread(0..20, (0..10).chain([10; 10])), Spread::Middle("010".into()));
+        assert_eq!(spread(0..20, (0..10).chain([10; 10])), Spread::Middle("01".into()));
         assert_eq!(spread(0..5, 0..5), Spread::Unknown);
     }
 
