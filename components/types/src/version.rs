@@ -77,6 +77,8 @@ pub enum Feature {
     CorruptBackups,
     /// The keys in the reports of waits for locks, and the chain of waits in the answer about a deadlock.
     WaitChains,
+    /// The tagged peer ids in the regions that a client with prefixes sees.
+    RegionViews,
     /// The empty raw key. Older binaries refuse a backup that has it.
     EmptyKey,
     /// The write conflict of a forced lock that has met a newer commit, and takes no lock.
@@ -116,6 +118,7 @@ impl Feature {
     #[must_use]
     pub const fn since(self) -> ClusterVersion {
         match self {
+            Feature::RegionViews => ClusterVersion(5),
             Feature::PresentTime
             | Feature::CheckedClientIds
             | Feature::VersionRow

@@ -3,21 +3,22 @@
 use std::{
     cell::Cell,
     net::SocketAddr,
-    sync::{Arc, atomic::Ordering},
+    sync::{Arc, OnceLock, atomic::Ordering},
 };
 
 use bytes::Bytes;
 use net::{Certificate, Flaw};
 use proto::{convert, key_codec::PREFIX_BYTES};
+use store::Store;
 use tonic::{Request, Status};
 use transport::SenderCheck;
 use types::{
-    AccessRole, Command, KeyMode, KeyRange, Query, Rights, SizeEffect,
+    AccessRole, Command, Feature, KeyMode, KeyRange, Query, Rights, SizeEffect,
     txn::{Targets, TxnCommand, TxnQuery},
 };
 
 use super::{
-    Access, Rule,
+    Access, RegionView, Rule,
     audit::{Origin, range_target},
 };
 
@@ -28,6 +29,7 @@ pub(crate) struct Caller {
     rights: Rights,
     /// The keys that it may use. Empty: all keys.
     ranges: Vec<KeyRange>,
+    region_view: OnceLock<RegionView>,
 }
 
 /// The evidence of a caller's identity.
@@ -53,7 +55,7 @@ impl Caller {
         };
         let key_mode = access.settings.borrow().key_mode;
         let ranges = rights.prefixes.iter().map(|prefix| Caller::range_of(prefix, key_mode)).collect();
-        Caller { access, address, proof, rights, ranges }
+        Caller { access, address, proof, rights, ranges, region_view: OnceLock::new() }
     }
 
     /// Returns the keys with a prefix. Stock clients end a keyspace with all four bytes of the next one, also after a carry, as
@@ -105,6 +107,14 @@ impl Caller {
     /// Returns the keys that the caller may use. Empty: all keys.
     pub(crate) fn ranges(&self) -> &[KeyRange] {
         &self.ranges
+    }
+
+    /// Returns the regions as the caller may see them.
+    pub(crate) fn region_view(&self, store: &Store, key_mode: KeyMode) -> RegionView {
+        if !self.is_limited() || !store.cluster_version().has(Feature::RegionViews) {
+            return RegionView::default();
+        }
+        self.region_view.get_or_init(|| RegionView::new(&self.rights.prefixes, key_mode)).clone()
     }
 
     /// Returns when the caller would get other rights on a new connection.

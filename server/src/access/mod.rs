@@ -11,6 +11,7 @@ mod caller;
 mod certificates;
 mod local;
 mod quota;
+mod region_view;
 mod relayed;
 mod rules;
 

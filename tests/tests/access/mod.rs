@@ -8,6 +8,7 @@ mod forgeries;
 mod intruders;
 mod local;
 mod recovery;
+mod regions;
 mod roles;
 mod squatters;
 

@@ -82,3 +82,58 @@ async fn a_client_with_a_prefix_stays_within_it_and_stores_end_its_locks() -> Re
     assert_eq!(operator.scan_keys(KeyRange::ALL, 10).await?, ["bank/a", "shop/a", "tax/a"]);
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_lock_does_not_show_a_client_with_a_prefix_its_foreign_primary() -> Result<()> {
+    use prost::Message;
+    use proto::{
+        kvrpcpb as kv,
+        tikvpb::{BatchCommandsRequest, batch_commands_request as batch},
+    };
+
+    let options = Options { stores: 1, has_tls: true, keys: KeyMode::Txn, ..Options::default() };
+    let cluster = Cluster::start(options).await?;
+    cluster.cert("client app --prefix shop/")?;
+    let operator = cluster.client().await?;
+    let locking =
+        Prewrite { ttl_ms: 600_000, ..prewrite(operator.timestamp().await?, "shop/a", "bank/secret") };
+    step(&operator, TxnCommand::Prewrite(locking)).await?;
+    let context = Some(tests::region_context(&operator.find_region("shop/a").await?));
+    let (key, ts) = (bytes::Bytes::from("shop/a"), operator.timestamp().await?.0);
+    let get =
+        kv::GetRequest { context: context.clone(), key: key.clone(), version: ts, ..Default::default() };
+    let mutations = vec![kv::Mutation { key: key.clone(), value: "1".into(), ..Default::default() }];
+    let write = kv::PrewriteRequest {
+        context,
+        mutations,
+        primary_lock: key,
+        start_version: ts,
+        ..Default::default()
+    };
+    let in_batch = |cmd| {
+        let requests = vec![batch::Request { cmd: Some(cmd) }];
+        BatchCommandsRequest { requests, request_ids: vec![1], ..Default::default() }.encode_to_vec()
+    };
+    for (method, request) in [
+        ("/tikvpb.Tikv/KvGet", get.encode_to_vec()),
+        ("/tikvpb.Tikv/KvPrewrite", write.encode_to_vec()),
+        ("/tikvpb.Tikv/BatchCommands", in_batch(batch::request::Cmd::Get(get))),
+        ("/tikvpb.Tikv/BatchCommands", in_batch(batch::request::Cmd::Prewrite(write.into()))),
+    ] {
+        for (name, is_shown) in [("operator", true), ("app", false)] {
+            let channel =
+                cluster.credentials(name)?.channel(&cluster.addresses()[0]).map_err(anyhow::Error::msg)?;
+            let requests = futures::stream::iter([request.clone().into()]);
+            let answer =
+                tests::streamed(&channel, method, requests).await?.message().await?.unwrap_or_default();
+            let answer = answer.escape_ascii().to_string();
+            ensure!(
+                answer.contains("shop/a") && answer.contains("bank") == is_shown,
+                "{name} calls {method}: {answer}"
+            );
+        }
+    }
+    // The client cannot end the lock, and does not read past it.
+    assert_says(cluster.client_as("app").await?.get("shop/a").await, "may only use keys");
+    Ok(())
+}

@@ -19,6 +19,7 @@ use std::{
 };
 
 use futures::{Stream, future::join_all, stream};
+use http::Extensions;
 use placement::{AllocateTimestamps, FindRegion, GetAllStores, GetCluster, GetStore, ListOperations};
 use proto::pdpb::{self, pd_server};
 use tonic::{Request, Response, Status, Streaming, metadata::MetadataValue};
@@ -26,7 +27,7 @@ use types::{KeyRange, Region, RegionId, RegionRoute, StoreId};
 
 use self::{
     convert::{header, member, operator, queried_region, refusal, region, region_response, stats, store},
-    region_list::list_regions,
+    region_list::{find_region, list_regions, view_of},
     scatter::scatter,
     split::divide,
     store_list::list_stores,
@@ -63,10 +64,11 @@ impl Pd {
     async fn find_region(
         &self,
         header: Option<&pdpb::RequestHeader>,
+        extensions: &Extensions,
         find: FindRegion,
     ) -> Reply<pdpb::GetRegionResponse> {
         let running = self.running(header)?;
-        let route = running.call(find).await.map_err(status_of)?;
+        let route = find_region(running, &view_of(running, extensions), find).await.map_err(status_of)?;
         Ok(Response::new(region_response(self::header(running.ident.cluster_id), route)))
     }
 }
@@ -120,24 +122,26 @@ impl pd_server::Pd for Pd {
     }
 
     async fn get_region(&self, request: Request<pdpb::GetRegionRequest>) -> Reply<pdpb::GetRegionResponse> {
-        let request = request.into_inner();
-        self.find_region(request.header.as_ref(), FindRegion::ByKey(request.region_key)).await
+        let (_, extensions, request) = request.into_parts();
+        self.find_region(request.header.as_ref(), &extensions, FindRegion::ByKey(request.region_key)).await
     }
 
     async fn get_prev_region(
         &self,
         request: Request<pdpb::GetRegionRequest>,
     ) -> Reply<pdpb::GetRegionResponse> {
-        let request = request.into_inner();
-        self.find_region(request.header.as_ref(), FindRegion::BeforeKey(request.region_key)).await
+        let (_, extensions, request) = request.into_parts();
+        self.find_region(request.header.as_ref(), &extensions, FindRegion::BeforeKey(request.region_key))
+            .await
     }
 
     async fn get_region_by_id(
         &self,
         request: Request<pdpb::GetRegionByIdRequest>,
     ) -> Reply<pdpb::GetRegionResponse> {
-        let request = request.into_inner();
-        self.find_region(request.header.as_ref(), FindRegion::ById(RegionId(request.region_id))).await
+        let (_, extensions, request) = request.into_parts();
+        self.find_region(request.header.as_ref(), &extensions, FindRegion::ById(RegionId(request.region_id)))
+            .await
     }
 
     async fn scan_regions(
@@ -185,15 +189,16 @@ impl pd_server::Pd for Pd {
         &self,
         request: Request<Streaming<pdpb::QueryRegionRequest>>,
     ) -> Reply<Self::QueryRegionStream> {
-        let state = Arc::clone(&self.state);
-        let answers = stream::unfold((state, request.into_inner()), |(state, mut requests)| async move {
+        let asker = (Arc::clone(&self.state), Caller::of(&request));
+        let answers = stream::unfold((asker, request.into_inner()), |(asker, mut requests)| async move {
             let request = match requests.message().await {
                 Ok(Some(request)) => request,
                 Ok(None) => return None,
-                Err(status) => return Some((Err(status), (state, requests))),
+                Err(status) => return Some((Err(status), (asker, requests))),
             };
-            let answer = query(&state, request).await.and_then(|answer| Encoded::of(&answer));
-            Some((answer, (state, requests)))
+            let (state, caller) = &asker;
+            let answer = query(state, caller, request).await.and_then(|answer| Encoded::of(&answer));
+            Some((answer, (asker, requests)))
         });
         Ok(Unbuffered::response(Box::pin(answers)))
     }
@@ -462,6 +467,7 @@ async fn give_timestamps(state: &State, request: &pdpb::TsoRequest) -> Result<pd
 /// Looks up all regions of one message concurrently.
 async fn query(
     state: &State,
+    caller: &Caller,
     request: pdpb::QueryRegionRequest,
 ) -> Result<pdpb::QueryRegionResponse, Status> {
     let running = state.started()?;
@@ -472,7 +478,8 @@ async fn query(
             "{count} regions at once: the limit is {REGION_QUERIES_MAX}"
         )));
     }
-    let by_id = |id: &u64| running.call(FindRegion::ById(RegionId(*id)));
+    let view = caller.region_view(&running.store, running.key_mode);
+    let by_id = |id: &u64| find_region(running, &view, FindRegion::ById(RegionId(*id)));
     let ids = join_all(request.ids.iter().map(by_id)).await;
     let mut found = RoutesById::default();
     for answer in ids {
@@ -484,7 +491,7 @@ async fn query(
     let mut routes: Vec<Option<Region>> = vec![None; wanted.len()];
     let mut open: Vec<usize> = (0..wanted.len()).collect();
     for _ in 0..QUERY_ROUNDS_MAX {
-        let answers = join_all(open.iter().map(|at| running.call(wanted[*at].clone()))).await;
+        let answers = join_all(open.iter().map(|at| find_region(running, &view, wanted[*at].clone()))).await;
         for (at, answer) in open.iter().zip(answers) {
             routes[*at] = found.learn(answer)?;
         }

@@ -1,4 +1,4 @@
-//! Lists of regions for clients of PD.
+//! Regions and lists of regions for clients of PD, as their [`RegionView`] shows them.
 //!
 //! PD's protocol cannot say that more regions follow, and clients take a short list for the whole. So a list is complete, or its
 //! call fails. It is read page by page, and each page extends its reservation in the connection's account.
@@ -6,12 +6,13 @@
 use std::sync::Arc;
 
 use http::Extensions;
-use placement::ScanJob;
+use placement::{FindRegion, ScanJob};
 use store::Account;
 use tonic::Status;
 use types::{KeyRange, RegionRoute};
 
 use crate::{
+    access::{Caller, RegionView},
     listener::{Admitted, ConnectionMemory, HeldBytes},
     service::{
         limits::{LISTED_KEY_COPIES, LISTED_REGION_BYTES, REGION_QUERIES_MAX},
@@ -19,6 +20,32 @@ use crate::{
     },
     state::Running,
 };
+
+/// Returns the view of the caller of a request with these extensions.
+pub(super) fn view_of(running: &Running, extensions: &Extensions) -> RegionView {
+    let caller = extensions.get::<Arc<Caller>>().expect("the listener adds it to every request");
+    caller.region_view(&running.store, running.key_mode)
+}
+
+/// Returns one region.
+pub(super) async fn find_region(
+    running: &Running,
+    view: &RegionView,
+    find: FindRegion,
+) -> placement::Result<Option<RegionRoute>> {
+    let show = |route: Option<RegionRoute>| view.show_route(route?);
+    let find = match find {
+        FindRegion::ByKey(key) => FindRegion::ByKey(view.key_at(key)),
+        FindRegion::BeforeKey(key) if !view.is_whole() => {
+            let next = running.call(FindRegion::ByKey(view.key_at(key))).await?;
+            let Some(next) = show(next) else { return Ok(None) };
+            let start_key = next.region.range.start_key;
+            view.key_before(&start_key).map_or(FindRegion::BeforeKey(start_key), FindRegion::ByKey)
+        }
+        FindRegion::BeforeKey(_) | FindRegion::ById(_) | FindRegion::Awaited { .. } => find,
+    };
+    running.call(find).await.map(show)
+}
 
 /// Returns the first `limit` regions of some ranges, or all if that is zero or less, with the reservation for the response.
 /// `extensions` are those of the request.
@@ -33,7 +60,8 @@ pub(super) async fn list_regions(
         return Err(Status::invalid_argument(text));
     }
     let limit = usize::try_from(limit).ok().filter(|limit| *limit > 0).unwrap_or(usize::MAX);
-    let mut scan = ScanJob::new(ranges, limit).map_err(status_of)?;
+    let view = view_of(running, extensions);
+    let mut scan = ScanJob::new(view.ranges_at(ranges), limit).map_err(status_of)?;
     let memory = extensions.get::<Arc<ConnectionMemory>>().expect("the listener adds it to every request");
     let mut reserved = Reserved { held: memory.hold(Account::Answers), bytes: 0 };
     while !scan.is_done() {
@@ -41,7 +69,8 @@ pub(super) async fn list_regions(
         reserved.add(&page)?;
         scan.take(page);
     }
-    Ok((scan.routes, Admitted::room(reserved.held)))
+    let routes = scan.routes.into_iter().filter_map(|route| view.show_route(route)).collect();
+    Ok((routes, Admitted::room(reserved.held)))
 }
 
 /// The memory of a list and of its encoded form.

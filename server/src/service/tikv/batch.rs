@@ -41,7 +41,8 @@ use crate::{
         limits::{ANSWERS_PER_BATCH_MAX, EMPTY_DELAY_MAX, NO_ROOM_RETRY_AFTER, REQUESTS_PER_TURN},
         tikv::{
             calls::{
-                Read, Response, Write, answer_bytes, answered, for_client, no_room, wants_token, written,
+                Read, Response, Write, answer_bytes, answer_for_client, answered, for_client, no_room,
+                wants_token, written,
             },
             feedback::{self, Feedback},
             gate::Gate,
@@ -223,6 +224,7 @@ impl BatchStream {
         let count = request_ids.len() as u64;
         counter!(names::SERVER_REQUESTS, "method" => method).increment(count);
         counter!(names::REQUESTS_DROPPED, "reason" => "late").increment(count);
+        let error = self.caller.region_view(&self.store, self.gate.key_mode).show_error(error);
         let cmd = Some(wrap(R::refused(Refusal::of_many(error, head.region_id, count))));
         let response = Box::new(batch_commands_response::Response { cmd });
         self.refusals = Some(Answers::Same { response, request_ids });
@@ -301,7 +303,8 @@ impl BatchStream {
 
     fn write<W: Write>(&self, id: u64, mut request: W, wrap: fn(W::Response) -> Reply, work: &mut Work) {
         work.count(W::NAME);
-        let context = request.take_context();
+        let view = self.caller.region_view(&self.store, self.gate.key_mode);
+        let context = view.real_context(request.take_context());
         let sign = self.gate.signer(wants_token(context.as_ref()));
         match self
             .gate
@@ -322,7 +325,7 @@ impl BatchStream {
                         .map(|outcome| {
                             for_client(outcome, limited.as_deref().map(Caller::ranges).unwrap_or_default())
                         })
-                        .map_err(|error| Refusal::of(error, region_id));
+                        .map_err(|error| Refusal::of(view.show_error(error), region_id));
                     sink.push_or(id, bytes, Some(wrap(written::<W>(result, sign(token)))), || {
                         Some(wrap(W::Response::refused(Refusal::of(no_room(), region_id))))
                     });
@@ -347,18 +350,21 @@ impl BatchStream {
 
     fn read<R: Read>(&self, id: u64, mut request: R, wrap: fn(R::Response) -> Reply, work: &mut Work) {
         work.count(R::NAME);
-        let context = request.take_context();
+        let view = self.caller.region_view(&self.store, self.gate.key_mode);
+        let context = view.real_context(request.take_context());
         let sign = self.gate.signer(wants_token(context.as_ref()));
         match self.gate.read(context, || self.caller.permit_read(R::NAME, request.query())) {
             Ok((context, query)) => {
                 let (sink, region_id, gate) = (Arc::clone(&self.sink), context.region_id, self.gate);
+                let limited = self.caller.is_limited().then(|| Arc::clone(&self.caller));
                 let arrived = work.arrived;
                 let answer = move |sink: Arc<Sink>, result: store::Result<_>, token: Option<Token>| {
                     let bytes = result.as_ref().map_or(0, answer_bytes);
+                    let own = limited.as_deref().map(Caller::ranges).unwrap_or_default();
                     let result = result
                         .inspect(|_| R::METHOD.record(arrived))
-                        .map(|answer| gate.answer(answer))
-                        .map_err(|error| gate.refusal(Refusal::of(error, region_id)));
+                        .map(|answer| answer_for_client(gate.answer(answer), own))
+                        .map_err(|error| gate.refusal(Refusal::of(view.show_error(error), region_id)));
                     let response = answered::<R>(result, sign(token));
                     sink.push_or(id, bytes, Some(wrap(response)), || {
                         Some(wrap(R::Response::refused(Refusal::of(no_room(), region_id))))

@@ -184,14 +184,37 @@ pub(crate) fn wants_token(context: Option<&wire::Context>) -> bool {
 /// Returns an outcome as its client sees it. `own` has the keys that the client may use, and is empty if it may use all.
 pub(crate) fn for_client(outcome: Outcome, own: &[KeyRange]) -> Outcome {
     let mut outcome = decode_outcome(outcome);
-    // The other transactions of a deadlock may have wider rights.
     if let Outcome::Txn(outcome) = &mut outcome
-        && let TxnOutcome::Locking(locking) = &mut **outcome
         && !own.is_empty()
     {
-        locking.wait_chain.retain(|wait| own.iter().any(|range| range.contains_key(&wait.key)));
+        // The other transactions of a deadlock may have wider rights.
+        if let TxnOutcome::Locking(locking) = &mut **outcome {
+            locking.wait_chain.retain(|wait| own.iter().any(|range| range.contains_key(&wait.key)));
+        }
+        outcome.change_keys(&|key| hide_foreign(key, own));
     }
     outcome
+}
+
+/// Returns a decoded answer as its client sees it. `own` is that of [`for_client`].
+pub(crate) fn answer_for_client(mut answer: Answer, own: &[KeyRange]) -> Answer {
+    if let Answer::Txn(answer) = &mut answer
+        && !own.is_empty()
+    {
+        answer.change_keys(&|key| hide_foreign(key, own));
+    }
+    answer
+}
+
+/// Cuts a foreign key, which a lock may name as its primary or a secondary, to the part that it shares with a prefix of the client.
+/// That keeps its keyspace, and is foreign too, so a request for it is refused like one for the whole key.
+fn hide_foreign(key: &mut Bytes, own: &[KeyRange]) {
+    if !own.iter().any(|range| range.contains_key(key)) {
+        let shared = |range: &KeyRange| {
+            range.start_key.iter().zip(&*key).take_while(|(one, other)| one == other).count()
+        };
+        key.truncate(own.iter().map(shared).max().unwrap_or(0));
+    }
 }
 
 /// Returns the response to a write.

@@ -27,7 +27,10 @@ use types::{Answer, Query, Token};
 
 use self::{
     batch::BatchStream,
-    calls::{Read, Response as _, Write, answer_bytes, answered, for_client, no_room, wants_token, written},
+    calls::{
+        Read, Response as _, Write, answer_bytes, answer_for_client, answered, for_client, no_room,
+        wants_token, written,
+    },
     client_kind::ClientKind,
     gate::Gate,
     region_error::Refusal,
@@ -80,7 +83,8 @@ impl Tikv {
         counter!(names::SERVER_REQUESTS, "method" => W::NAME).increment(1);
         let (caller, arrived) = (Caller::of(&request), Instant::now());
         let mut request = request.into_inner();
-        let context = request.take_context();
+        let view = caller.region_view(&running.store, gate.key_mode);
+        let context = view.real_context(request.take_context());
         let wants_token = wants_token(context.as_ref());
         let sign = gate.signer(wants_token);
         let (context, request) = match gate
@@ -99,7 +103,7 @@ impl Tikv {
         let result = result
             .inspect(|_| W::METHOD.record(arrived))
             .map(|outcome| for_client(outcome, caller.ranges()))
-            .map_err(|error| Refusal::of(error, region_id));
+            .map_err(|error| Refusal::of(view.show_error(error), region_id));
         Ok(Response::new(written::<W>(result, sign(token))))
     }
 
@@ -113,7 +117,8 @@ impl Tikv {
         let mut held = memory_of(&request).hold(Account::Answers);
         let (caller, arrived) = (Caller::of(&request), Instant::now());
         let mut request = request.into_inner();
-        let context = request.take_context();
+        let view = caller.region_view(&running.store, gate.key_mode);
+        let context = view.real_context(request.take_context());
         let wants_token = wants_token(context.as_ref());
         let sign = gate.signer(wants_token);
         let ignores_errors =
@@ -159,9 +164,9 @@ impl Tikv {
                     pairs.truncate(pairs_max);
                 }
                 R::METHOD.record(arrived);
-                answered::<R>(Ok(gate.answer(answer)), sign(token))
+                answered::<R>(Ok(answer_for_client(gate.answer(answer), caller.ranges())), sign(token))
             }
-            Err(error) => refuse(Refusal::of(error, region_id))?,
+            Err(error) => refuse(Refusal::of(view.show_error(error), region_id))?,
         });
         response.extensions_mut().insert(Admitted::room(held));
         Ok(response)

@@ -16,7 +16,10 @@ use crate::{
     operator::visit_regions,
     service::{
         limits::{RANGE_REGIONS_DEFAULT, REGIONS_PER_YIELD},
-        pd::{convert, region_list::list_regions},
+        pd::{
+            convert,
+            region_list::{find_region, list_regions, view_of},
+        },
     },
     state::State,
 };
@@ -44,16 +47,18 @@ pub(super) async fn count(state: Shared) -> Page {
     Ok(page(&json!({ "count": count })))
 }
 
-pub(super) async fn by_id(state: Shared, uri: Uri) -> Page {
+pub(super) async fn by_id(state: Shared, extensions: Extensions, uri: Uri) -> Page {
     let id = RegionId(number(Parameters::of(&uri, &[])?.last_segment)?);
-    let route = state.started()?.call(FindRegion::ById(id)).await?;
+    let running = state.started()?;
+    let route = find_region(running, &view_of(running, &extensions), FindRegion::ById(id)).await?;
     Ok(page(&region(route.ok_or(Error::RegionNotFound(id))?)))
 }
 
-pub(super) async fn by_key(state: Shared, uri: Uri) -> Page {
+pub(super) async fn by_key(state: Shared, extensions: Extensions, uri: Uri) -> Page {
     let parameters = Parameters::of(&uri, &["format"])?;
     let key = parameters.key(parameters.last_segment)?;
-    let route = state.started()?.call(FindRegion::ByKey(key)).await?;
+    let running = state.started()?;
+    let route = find_region(running, &view_of(running, &extensions), FindRegion::ByKey(key)).await?;
     Ok(page(&region(route.ok_or_else(|| Status::unavailable("the key's region is not known yet"))?)))
 }
 
