@@ -45,6 +45,14 @@ impl KeyFormat {
         }
     }
 
+    /// Returns the `encoding` with which `key import` reads what [`KeyFormat::show`] writes.
+    pub(crate) fn encoding(self) -> &'static str {
+        match self {
+            KeyFormat::Text => "escaped",
+            KeyFormat::Hex => "hex",
+        }
+    }
+
     /// Returns a key in this format, quoted for a shell.
     pub(crate) fn quote(self, key: &[u8]) -> String {
         shell_quoted(&self.show(key))

@@ -41,6 +41,8 @@ pub(crate) struct Lines<R> {
     pub(crate) number: u64,
     /// False if the file ends inside that line.
     pub(crate) is_terminated: bool,
+    /// True if only a part of that line was read.
+    is_cut: bool,
 }
 
 impl<R: Read> Lines<R> {
@@ -58,23 +60,35 @@ impl<R: Read> Lines<R> {
             _ => (1, false),
         };
         let source = BufReader::new(Cursor::new(head).chain(source));
-        Ok(Lines { source, width, is_big_endian, ahead: None, number: 0, is_terminated: true })
+        Ok(Lines { source, width, is_big_endian, ahead: None, number: 0, is_terminated: true, is_cut: false })
     }
 
     /// Returns the next line with its terminator, which the last line gets if it has none.
     pub(crate) fn read(&mut self) -> Result<Option<String>, Flaw> {
-        self.number += 1;
+        let line = self.read_part()?;
+        self.check_whole().map(|()| line)
+    }
+
+    /// Fails if the last line was read only in part.
+    pub(crate) fn check_whole(&self) -> Result<(), Flaw> {
+        let flaw =
+            || Flaw { line: self.number, cause: "it is longer than any key with its value".to_owned() };
+        if self.is_cut { Err(flaw()) } else { Ok(()) }
+    }
+
+    /// Reads like [`Lines::read`], but returns a line that is longer than any row in several parts.
+    pub(crate) fn read_part(&mut self) -> Result<Option<String>, Flaw> {
+        let is_first = self.number == 0;
+        self.number += u64::from(!self.is_cut);
         let bytes = if self.width == 1 { self.read_narrow() } else { self.read_wide() };
         let flaw = |cause: &str| Flaw { line: self.number, cause: cause.to_owned() };
         let bytes = bytes.map_err(|error| flaw(&error.to_string()))?;
-        if bytes.len() >= ROW_BYTES_MAX {
-            return Err(flaw("it is longer than any key with its value"));
-        }
+        self.is_cut = bytes.len() >= ROW_BYTES_MAX && !matches!(bytes.last(), Some(b'\r' | b'\n'));
         let not_text =
             "it is not in UTF-8: save the file as UTF-8, or give the row an encoding such as base64";
         let cause = if bytes.contains(&0) { "it is binary data, or UTF-16 inside UTF-8" } else { not_text };
         let mut line = String::from_utf8(bytes).map_err(|_| flaw(cause))?;
-        if self.number == 1 {
+        if is_first {
             line.drain(..line.len() - line.trim_start_matches('\u{feff}').len());
         }
         // Windows' `copy` ends a file with Ctrl-Z.
@@ -82,7 +96,7 @@ impl<R: Read> Lines<R> {
             return Ok(None);
         }
         self.is_terminated = line.ends_with(['\r', '\n']);
-        line.extend((!self.is_terminated).then_some('\n'));
+        line.extend((!self.is_terminated && !self.is_cut).then_some('\n'));
         Ok(Some(line))
     }
 
@@ -103,6 +117,14 @@ impl<R: Read> Lines<R> {
             }
             line.extend_from_slice(&buffer[..len]);
             self.source.consume(len);
+        }
+        // A part of a line ends with a whole character.
+        if line.len() >= ROW_BYTES_MAX {
+            for _ in 1..char::MAX.len_utf8() {
+                let Some(&byte @ 0x80..0xc0) = self.source.fill_buf()?.first() else { break };
+                line.push(byte);
+                self.source.consume(1);
+            }
         }
         Ok(line)
     }

@@ -2,9 +2,10 @@
 
 use std::{fs, path::Path, time::Duration};
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use client::{KeyRange, Ttl};
-use tests::{Cluster, Options, Verb};
+use serde_json::{Value, json};
+use tests::{Cluster, Options, Verb, eventually};
 
 use super::run;
 use crate::disks::{key, value};
@@ -59,6 +60,42 @@ async fn an_export_read_back_gives_the_same_keys() -> Result<()> {
         shell(&cluster, "sheaf key export --prefix gr", 0).await?.output,
         "{\"key\":\"grün\",\"value\":\"C:\\\\new\"}\n"
     );
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn printed_pairs_are_imported_exactly_or_refused() -> Result<()> {
+    let cluster = alone().await?;
+    let (client, file) = (cluster.client().await?, cluster.folder().join("printed"));
+    let (key, value) = (&b"a\\\xff"[..], &b"{\"say\":\"\\\"hi\\\"\"}\n\0"[..]);
+    shell(&cluster, "sheaf feed create all --prefix a --yes", 0).await?;
+    client.put(key, value).await?;
+    let sum = client.checksum(KeyRange::ALL).await?;
+    for (command, pointer) in [
+        (r"get 'a\\\xff' -o json", Some("")),
+        ("get 615cff --key-format hex -o jsonl", Some("")),
+        ("scan", None),
+        ("scan -o wide --no-header", None),
+        ("scan -o json", Some("/pairs/0")),
+        ("scan -o jsonl --key-format hex", Some("")),
+        ("watch --prefix a --scan --exit-after 2s", Some("")),
+        ("watch --prefix 61 --scan --exit-after 2s --key-format hex", Some("")),
+    ] {
+        eventually("a pair", Duration::from_secs(60), async || {
+            shell(&cluster, &format!("sheaf key {command} > printed && test -s printed"), 0).await.map(drop)
+        })
+        .await?;
+        let printed = fs::read_to_string(&file)?;
+        shell(&cluster, "sheaf key import printed --yes", 2).await?;
+        let Some(pointer) = pointer else { continue };
+        let first: Value = serde_json::from_str(printed.lines().next().context("a line")?)?;
+        let pair = first.pointer(pointer).context("a pair")?;
+        let row = json!({ "key": pair["key"], "value": pair["value"], "encoding": pair["encoding"] });
+        fs::write(&file, row.to_string())?;
+        client.delete(key).await?;
+        shell(&cluster, "sheaf key import printed --yes", 0).await?;
+        assert_eq!(client.checksum(KeyRange::ALL).await?, sum, "{command}");
+    }
     Ok(())
 }
 

@@ -77,7 +77,7 @@ pub enum Verb {
     /// across regions.
     #[command(after_help = "Example: sheaf key export --prefix user/ --out users.jsonl")]
     Export(export::Args),
-    /// Import keys from a JSON Lines or CSV file. Every line is validated before the first write.
+    /// Import keys from JSON Lines, CSV, or an export of etcd or Consul. Every line is validated before the first write.
     #[command(after_help = "Example: sheaf key import users.jsonl --yes")]
     Import(import::Args),
     /// Print the changes of keys as JSON Lines, as they happen. The keys must lie in a feed.
@@ -90,6 +90,14 @@ pub enum Verb {
 struct Pair {
     key: String,
     value: String,
+    /// Without it, an import would take escapes or digits for the bytes themselves.
+    encoding: &'static str,
+}
+
+impl Pair {
+    fn new(key: &[u8], value: &[u8], format: KeyFormat) -> Pair {
+        Pair { key: format.show(key), value: format.show(value), encoding: format.encoding() }
+    }
 }
 
 pub(crate) async fn run(verb: Verb) -> Result<Code> {
@@ -123,8 +131,7 @@ async fn scan(
     let mut found = found.map_err(|error| failure("scan the keys", &error))?;
     let rest = found.get(limit as usize).map(|(key, _)| KeyRange::new(key.clone(), range.end_key));
     found.truncate(limit as usize);
-    let shown = found.iter().map(|(key, value)| Pair { key: format.show(key), value: format.show(value) });
-    let pairs: Vec<Pair> = shown.collect();
+    let pairs: Vec<_> = found.iter().map(|(key, value)| Pair::new(key, value, format)).collect();
     let table = Table::new(
         [Left("KEY"), Left("VALUE")],
         pairs.iter().map(|pair| [pair.key.clone().into(), pair.value.clone().into()]),

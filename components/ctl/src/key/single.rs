@@ -120,7 +120,7 @@ pub(super) async fn get(GetArgs { key: text, raw, keyspace, key_format, reading 
         let value = key_format.show(&value);
         Ok(Answer::new(
             "sheaf.key/v1",
-            json!({ "key": text, "value": value, "ttl_seconds": ttl_seconds }),
+            json!({ "key": text, "value": value, "encoding": key_format.encoding(), "ttl_seconds": ttl_seconds }),
             &value,
         ))
     };

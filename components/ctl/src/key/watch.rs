@@ -11,7 +11,7 @@ use client::{Change, Client, Cursor, Edit, KeyRange, WatchError};
 use serde_json::{Value, json};
 use tempfile::NamedTempFile;
 
-use super::file::EXPIRY_MAX;
+use super::{Pair, file::EXPIRY_MAX};
 use crate::{
     Code, Endpoints, Failure, Moment, Result,
     key_format::{KeyFormat, RangeArgs},
@@ -99,9 +99,7 @@ async fn scan(client: &Client, mut rest: KeyRange, format: KeyFormat) -> Result<
             patiently("scan the keys", async || client.scan(rest.clone(), SCAN_KEYS_MAX).await).await?;
         let Some((last, _)) = pairs.last() else { break };
         rest.start_key = [&last[..], &[0]].concat().into();
-        if !print(pairs.iter().map(
-            |(key, value)| json!({ "type": "put", "key": format.show(key), "value": format.show(value) }),
-        ))? {
+        if !print(pairs.iter().map(|(key, value)| put_line(key, value, format)))? {
             return Ok(false);
         }
     }
@@ -110,9 +108,7 @@ async fn scan(client: &Client, mut rest: KeyRange, format: KeyFormat) -> Result<
 
 fn line(change: &Change, format: KeyFormat) -> Value {
     let mut line = match &change.edit {
-        Edit::Put { key, value, .. } => {
-            json!({ "type": "put", "key": format.show(key), "value": format.show(value) })
-        }
+        Edit::Put { key, value, .. } => put_line(key, value, format),
         Edit::Delete { key } => json!({ "type": "delete", "key": format.show(key) }),
         Edit::DeleteRange(range) => {
             json!({ "type": "delete_range", "from": format.show(&range.start_key), "to": format.show(&range.end_key) })
@@ -121,9 +117,16 @@ fn line(change: &Change, format: KeyFormat) -> Value {
     if let Edit::Put { expires: Some(end), .. } = change.edit {
         line["expires_at"] = json!(Moment(end.0.min(EXPIRY_MAX)));
     }
+    line["encoding"] = json!(format.encoding());
     // A text, because JSON's numbers end at 2^53 in many programs.
     line["ts"] = json!(change.ts.to_string());
     line["time"] = json!(Moment(change.ts.time().0));
+    line
+}
+
+fn put_line(key: &[u8], value: &[u8], format: KeyFormat) -> Value {
+    let mut line = json!(Pair::new(key, value, format));
+    line["type"] = json!("put");
     line
 }
 

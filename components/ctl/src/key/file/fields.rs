@@ -12,13 +12,13 @@ use time::{
 use types::WallTime;
 
 use super::{is_blank, quoted};
-use crate::{key::single, key_format::KeyFormat};
+use crate::{Moment, key::single, key_format::KeyFormat};
 
 /// The names of the fields, in the order of [`super::Fields`].
 pub(super) const NAMES: [&str; 5] = ["key", "value", "expires_at", "ttl", "encoding"];
 pub(super) const KEY: usize = 0;
 pub(super) const VALUE: usize = 1;
-const EXPIRES_AT: usize = 2;
+pub(super) const EXPIRES_AT: usize = 2;
 pub(super) const TTL: usize = 3;
 pub(super) const ENCODING: usize = 4;
 
@@ -107,9 +107,26 @@ pub(super) fn parse_ttl(text: &str) -> Result<u64, String> {
         }
         Ok(_) | Err(_) => None,
     };
-    let seconds =
-        doubt.map_or_else(|| single::parse_ttl(&input::in_seconds(text)), |doubt| Err(doubt.to_owned()));
+    let duration = with_units(text).unwrap_or_else(|| input::in_seconds(text));
+    let seconds = doubt.map_or_else(|| single::parse_ttl(&duration), |doubt| Err(doubt.to_owned()));
     seconds.map_err(|cause| format!("ttl is {}: {cause}", quoted(text)))
+}
+
+/// Returns an interval as databases print it, such as `01:30:00` or `2 days 01:30:00`, as a duration.
+fn with_units(interval: &str) -> Option<String> {
+    let (days, clock) = interval.rsplit_once(' ').unwrap_or(("", interval));
+    let [hours, minutes, seconds] = clock.split(':').collect::<Vec<_>>()[..] else { return None };
+    let is_sixtieth =
+        |part: &str| part.split('.').next().is_some_and(|whole| whole.len() == 2 && whole < "60");
+    (is_sixtieth(minutes) && is_sixtieth(seconds))
+        .then(|| format!("{} {hours}h {minutes}min {seconds}s", days.trim_end_matches(',')))
+}
+
+/// Returns a Unix time as text. Its size shows its unit, from seconds to nanoseconds.
+pub(super) fn unix_time(number: u64) -> Option<String> {
+    let mut units = [1, 1_000, 1_000_000, 1_000_000_000].into_iter();
+    let per_second = units.find(|per_second| UNIX_TIMES.contains(&(number / per_second)))?;
+    Some(Moment(number / per_second * 1_000 + number % per_second * 1_000 / per_second).rfc3339())
 }
 
 pub(super) fn parse_expiry(text: &str) -> Result<WallTime, String> {

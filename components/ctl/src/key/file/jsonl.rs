@@ -1,4 +1,5 @@
-//! JSON Lines. A pair that is not text has its key and its value in Base64. Import also takes lists, and objects of several lines.
+//! JSON Lines. A pair that is not text has its key and its value in Base64. Import also takes lists, objects of several lines,
+//! and the answers of etcd, which have their list in the member `kvs`.
 
 use std::{
     fmt,
@@ -8,15 +9,16 @@ use std::{
 use base64::{Engine, engine::general_purpose::STANDARD};
 use serde::{
     Deserialize, Deserializer, Serialize,
-    de::{MapAccess, Visitor},
+    de::{DeserializeOwned, MapAccess, Visitor},
 };
 use serde_json::Value;
 use types::StoredPair;
 
 use super::{
     Fields, Flaw, expiry_text,
-    fields::{NAMES, TTL, place_of},
-    is_blank, is_comment,
+    fields::{EXPIRES_AT, NAMES, TTL, place_of, unix_time},
+    foreign::Foreign,
+    is_blank, is_comment, quoted,
 };
 use crate::{
     key_format::KeyFormat,
@@ -26,15 +28,20 @@ use crate::{
 /// The most lines of one object. It is parsed again with each of them.
 const OBJECT_LINES_MAX: u64 = 32;
 
+/// The members of an answer of etcd.
+const ANSWER_MEMBERS: [&str; 4] = ["header", "kvs", "more", "count"];
+
 pub(super) struct JsonReader {
     /// The present line, and the place of its unread part.
     text: String,
     at: usize,
+    is_in_answer: bool,
     is_in_list: bool,
+    foreign: Foreign,
 }
 
 /// The members of an object. A map would drop one whose name repeats.
-struct Members(Vec<(String, Value)>);
+pub(super) struct Members(pub(super) Vec<(String, Value)>);
 
 #[derive(Serialize)]
 struct Line {
@@ -69,52 +76,97 @@ pub(super) fn begins(line: &str) -> bool {
 
 impl JsonReader {
     pub(super) fn new(first_line: String) -> JsonReader {
-        JsonReader { text: first_line, at: 0, is_in_list: false }
+        JsonReader {
+            text: first_line,
+            at: 0,
+            is_in_answer: false,
+            is_in_list: false,
+            foreign: Foreign::default(),
+        }
     }
 
     /// Returns the fields of the next object, with the number of its first line.
     pub(super) fn read(&mut self, lines: &mut Lines<impl Read>) -> Result<Option<(u64, Fields)>, Flaw> {
         loop {
-            let (rest, line) = (
-                self.text[self.at..].trim_start_matches(|letter| is_blank(letter) || letter == ','),
-                lines.number,
-            );
-            self.at = self.text.len() - rest.len();
-            if rest.starts_with(if self.is_in_list { ']' } else { '[' }) {
-                (self.at, self.is_in_list) = (self.at + 1, !self.is_in_list);
-            } else if !rest.is_empty() && !is_comment(rest) && !rest.starts_with("//") {
-                return fields(self.object(lines)?)
-                    .map(|fields| Some((line, fields)))
-                    .map_err(|cause| Flaw { line, cause });
-            } else if let Some(text) = lines.read()? {
-                (self.text, self.at) = (text, 0);
-            } else if self.is_in_list {
-                return Err(Flaw {
-                    line,
-                    cause: "the list does not end, so the file is truncated".to_owned(),
-                });
-            } else {
-                return Ok(None);
+            let (next, line) = self.peek(lines)?;
+            let flaw = |cause: &str| Flaw { line, cause: cause.to_owned() };
+            match (next, self.is_in_list, self.is_in_answer) {
+                (None, false, false) => return self.foreign.check_complete().map(|()| None).map_err(flaw),
+                (None, ..) => return Err(flaw("the list does not end, so the file is truncated")),
+                (Some('['), false, _) | (Some(']'), true, _) => {
+                    (self.at, self.is_in_list) = (self.at + 1, !self.is_in_list);
+                }
+                (Some('}'), false, true) => (self.at, self.is_in_answer) = (self.at + 1, false),
+                (Some(_), false, true) => self.read_answer_member(lines)?,
+                (Some('{'), false, false) if self.begins_answer(lines)? => {
+                    (self.at, self.is_in_answer, self.foreign.has_more) = (self.at + 1, true, false);
+                }
+                (Some(_), ..) => {
+                    let object = self.parse(lines)?;
+                    let fields = self.foreign.translate(object).and_then(fields);
+                    return fields.map(|fields| Some((line, fields))).map_err(|cause| flaw(&cause));
+                }
             }
         }
     }
 
-    fn object(&mut self, lines: &mut Lines<impl Read>) -> Result<Members, Flaw> {
+    /// Skips blanks, commas and comments. Returns the next character, or `None` at the end, and its line.
+    fn peek(&mut self, lines: &mut Lines<impl Read>) -> Result<(Option<char>, u64), Flaw> {
+        loop {
+            let rest = self.text[self.at..].trim_start_matches(|letter| is_blank(letter) || letter == ',');
+            let line = lines.number;
+            self.at = self.text.len() - rest.len();
+            if !rest.is_empty() && !is_comment(rest) && !rest.starts_with("//") {
+                return Ok((rest.chars().next(), line));
+            }
+            let Some(text) = lines.read_part()? else { return Ok((None, line)) };
+            (self.text, self.at) = (text, 0);
+        }
+    }
+
+    /// Returns whether the next object is an answer of etcd. It may have gigabytes, so it is read member by member.
+    fn begins_answer(&mut self, lines: &mut Lines<impl Read>) -> Result<bool, Flaw> {
+        if self.text[self.at + 1..].trim_start().is_empty() {
+            self.text.drain(..std::mem::take(&mut self.at));
+            self.text.extend(lines.read_part()?);
+        }
+        let name =
+            self.text[self.at + 1..].trim_start().strip_prefix('"').and_then(|rest| rest.split_once('"'));
+        Ok(name.is_some_and(|(name, _)| ANSWER_MEMBERS.contains(&name)))
+    }
+
+    /// Reads a member of an answer, but only the name of its list of pairs.
+    fn read_answer_member(&mut self, lines: &mut Lines<impl Read>) -> Result<(), Flaw> {
+        let name: String = self.parse(lines)?;
+        let (next, line) = self.peek(lines)?;
+        if next != Some(':') || !ANSWER_MEMBERS.contains(&&*name) {
+            let cause = format!("{} begins no member that `etcdctl get -w json` writes", quoted(&name));
+            return Err(Flaw { line, cause });
+        }
+        self.at += 1;
+        if name != "kvs" {
+            let value: Value = self.parse(lines)?;
+            self.foreign.has_more |= name == "more" && value == true;
+        }
+        Ok(())
+    }
+
+    fn parse<T: DeserializeOwned>(&mut self, lines: &mut Lines<impl Read>) -> Result<T, Flaw> {
         let line = lines.number;
         loop {
-            let mut objects = serde_json::Deserializer::from_str(&self.text[self.at..]).into_iter();
-            let error = match objects.next().expect("the text is not blank") {
-                Ok(members) => {
-                    self.at += objects.byte_offset();
-                    return Ok(members);
+            let mut values = serde_json::Deserializer::from_str(&self.text[self.at..]).into_iter();
+            let (is_cut, text) = match values.next() {
+                Some(Ok(value)) => {
+                    self.at += values.byte_offset();
+                    return Ok(value);
                 }
-                Err(error) => error,
+                Some(Err(error)) => (error.is_eof(), error.to_string()),
+                None => (true, "a value is missing".to_owned()),
             };
             self.text.drain(..std::mem::take(&mut self.at));
             let may_go_on =
-                error.is_eof() && lines.number - line < OBJECT_LINES_MAX && self.text.len() < ROW_BYTES_MAX;
-            let Some(more) = (if may_go_on { lines.read()? } else { None }) else {
-                let text = error.to_string();
+                is_cut && lines.number - line < OBJECT_LINES_MAX && self.text.len() < ROW_BYTES_MAX;
+            let Some(more) = (if may_go_on { lines.read_part()? } else { None }) else {
                 let cause = text.rsplit_once(" at line ").map_or(&text[..], |(cause, _)| cause);
                 return Err(Flaw { line, cause: format!("it is not a complete JSON object: {cause:.100}") });
             };
@@ -140,6 +192,16 @@ fn fields(Members(members): Members) -> Result<Fields, String> {
                     .filter(|_| seconds.is_f64())
                     .map_or_else(|| seconds.to_string(), |it| it.ceil().to_string()),
             ),
+            Value::Number(number) if place == EXPIRES_AT => {
+                let text = number.to_string();
+                Some(text.split('.').next().and_then(|whole| unix_time(whole.parse().ok()?)).unwrap_or(text))
+            }
+            Value::Object(rows) if rows.contains_key("0") => {
+                return Err(format!(
+                    "{} is not a string: put it in quotes, or if it is a column of pandas, write orient=\"records\"",
+                    NAMES[place]
+                ));
+            }
             // A number or an object has many spellings, and the stored bytes would be a guess.
             Value::Number(_) | Value::Bool(_) | Value::Array(_) | Value::Object(_) => {
                 return Err(format!("{} is not a string: put it in quotes", NAMES[place]));

@@ -2,6 +2,7 @@
 
 mod csv;
 mod fields;
+mod foreign;
 mod jsonl;
 #[cfg(test)]
 mod tests;
@@ -78,7 +79,7 @@ impl<R: Read> RowReader<R> {
     pub(super) fn new(source: R, format: Option<Format>) -> Result<RowReader<R>, Flaw> {
         let (mut lines, mut above) = (Lines::new(source)?, Vec::<(u64, String)>::new());
         let parser = loop {
-            let Some(text) = lines.read()?.filter(|_| above.len() < PREAMBLE_LINES_MAX) else {
+            let Some(text) = lines.read_part()?.filter(|_| above.len() < PREAMBLE_LINES_MAX) else {
                 let Some((line, text)) = above.first() else {
                     break Parser::Json(JsonReader::new(String::new()));
                 };
@@ -87,6 +88,12 @@ impl<R: Read> RowReader<R> {
             let line = lines.number;
             if format != Some(Format::Csv) && jsonl::begins(&text) {
                 break Parser::Json(JsonReader::new(text));
+            }
+            lines.check_whole()?;
+            if text.split_whitespace().eq(["KEY", "VALUE"]) && text.contains("  ") && !text.contains('\t') {
+                let cause =
+                    "it begins a table, whose cells have no exact ends: use CSV, or `sheaf key export`";
+                return Err(Flaw { line, cause: cause.to_owned() });
             }
             match Header::parse(&text).filter(|_| format != Some(Format::Jsonl)) {
                 Some(Ok(header)) => break Parser::Csv(Box::new(CsvReader::new(header))),

@@ -48,6 +48,7 @@ fn awkward_pairs() -> Vec<StoredPair> {
         "\u{200b}",
         "\u{fffd}",
         "(2 rows)",
+        "b'a'",
         ":::",
         "───",
     ];
@@ -113,7 +114,7 @@ fn files_as_people_save_them_have_the_same_rows() {
         "\u{feff}key,value,ttl\r\na,\"x, \"\"y\"\"\",90\r\ngrün,C:\\new,",
         "key,value,ttl\ra,\"x, \"\"y\"\"\",90\rgrün,C:\\new,\r",
         "sep=;\n\n;;;\nTTL;Value;KEY;\n1.5min;\"x, \"\"y\"\"\";a;\n\n;;;\n  \n;C:\\new;grün;\n\n",
-        "\"Key\"\t\"Value\"\t\"ttl\"\tExpires At\na\tx, \"y\"\t90 s\ngrün\tC:\\new\t0\n",
+        "\"Key\"\t\"Value\"\t\"ttl\"\tExpires At\na\tx, \"y\"\t90 s\ngrün\t\"C:\\new\"\t0\n",
         "key,value,ttl,encoding\n61,782c20227922,90,HEX\nZ3LDvG4=,QzpcbmV3,,base64\n",
         "\u{feff}\n{\"Value\": \"x, \\\"y\\\"\", \"key\": \"a\", \"ttl\": 90}\r\n\r\n{\"key\":\"gr\\u00fcn\",\"value\":\"C:\\\\new\",\"ttl\":null}",
     ] {
@@ -241,6 +242,11 @@ fn a_cell_in_doubt_is_refused_unless_it_has_quotes() {
         "1.2E+11",
         "'a'",
         "“a”",
+        r"\x6170",
+        r"\x",
+        r"a\xFF",
+        "b'a'",
+        "X'61'",
     ] {
         assert_eq!(read(format!("key,value\nk,{text}\n").as_bytes()).expect_err(text).line, 2);
         assert_eq!(read(format!("key,value\nk,\"{text}\"\n").as_bytes()).expect(text)[0].pair.value, text);
@@ -256,7 +262,10 @@ fn a_cell_in_doubt_is_refused_unless_it_has_quotes() {
         "000",
         "0.041666667",
         "1,5",
-        "01:00:00",
+        "01:00",
+        "01:60:00",
+        "-1 days +23:00:00",
+        "1 mon 01:00:00",
     ] {
         assert!(fields::parse_ttl(text).is_err(), "{text}");
     }
@@ -294,5 +303,88 @@ fn a_line_in_doubt_is_refused() {
     ] {
         let flaw = read(file.as_bytes()).expect_err(file);
         assert!(flaw.line == line && flaw.cause.contains(cause), "{file:?}: {flaw:?}");
+    }
+}
+
+/// The output of `etcdctl get '' --prefix -w json`, version 3.4. It leaves an empty value out.
+const ETCD: &str = r#"{"header":{"cluster_id":14841639068965178418,"member_id":10276657743932975437,"revision":4,"raft_term":2},"kvs":[{"key":"Ymlu","create_revision":4,"mod_revision":4,"version":1,"value":"/woB"},{"key":"ZW1wdHk=","create_revision":3,"mod_revision":3,"version":1},{"key":"ZnJ1aXQ=","create_revision":2,"mod_revision":2,"version":1,"value":"YXBwbGU="}],"count":3}"#;
+
+const CONSUL: &str = r#"[{"key":"bin","flags":0,"value":"/woB"},{"key":"empty","flags":0,"value":""},{"key":"fruit","flags":0,"value":"YXBwbGU="}]"#;
+
+#[test]
+fn the_exports_of_etcd_and_consul_are_read() {
+    let clean = read(b"key,value,encoding\nbin,\\xff\\x0a\\x01,escaped\nempty,,\nfruit,apple,\n").unwrap();
+    let indented = |file: &str| file.replace('{', "{\n\t").replace(',', ",\n\t").replace('}', "\n}");
+    let of_gateway = ETCD.replace(":4,", ":\"4\",").replace(":1,", ":\"1\",\"lease\":\"0\",");
+    let in_pages = ETCD.replacen("\"},{", "\"}],\"more\":true,\"count\":3}\n{\"header\":{},\"kvs\":[{", 1);
+    let of_http = CONSUL.replace("\"key", "\"LockIndex\":0,\"CreateIndex\":7,\"ModifyIndex\":8,\"Key");
+    let of_http = of_http.replace("flags", "Flags").replace("value", "Value").replace("\"\"", "null");
+    let sorted = ETCD.replace(",\"count\":3", "").replacen('{', "{\"count\":3,", 1);
+    for file in [ETCD, &indented(ETCD), &sorted, &of_gateway, &in_pages, CONSUL, &indented(CONSUL), &of_http]
+    {
+        assert_eq!(read(file.as_bytes()).unwrap_or_else(|flaw| panic!("{file}: {flaw:?}")), clean, "{file}");
+    }
+    assert_eq!(read(br#"{"header":{"revision":5}}"#).unwrap(), []);
+    for file in [ETCD, CONSUL] {
+        assert!((1..file.len()).all(|len| read(&file.as_bytes()[..len]).is_err()), "{file}");
+    }
+}
+
+#[test]
+fn a_line_of_json_may_be_longer_than_any_row() {
+    // One of the two files has its line cut inside a character.
+    for indent in ["", " "] {
+        let value = "ü".repeat(1 << 20);
+        let objects = Vec::from_iter((10..31).map(|at| format!(r#"{{"key":"{at}0","value":"{value}"}}"#)));
+        let file = format!("{indent}[{}]\n{{\"key\":1}}", objects.join(","));
+        assert!(file.len() > crate::lines::ROW_BYTES_MAX);
+        let mut reader = RowReader::new(file.as_bytes(), None).unwrap();
+        assert!(objects.iter().all(|_| reader.read().unwrap().unwrap().pair.value == value));
+        assert_eq!(reader.read().unwrap_err().line, 2);
+    }
+}
+
+#[test]
+fn the_exports_of_databases_and_data_frames_are_read() {
+    let (hour, end) = ("key,value,ttl\na,1,3600\n", "key,value,expires_at\na,1,2030-01-31T12:00:00Z\n");
+    for (file, clean) in [
+        (",key,value,ttl\n0,a,1,0 days 01:00:00\n", hour),
+        ("\"\",\"key\",\"value\",\"ttl\"\n\"1\",\"a\",\"1\",3600\n", hour),
+        ("key,value,ttl\na,1,01:00:00\n", hour),
+        ("key,value,ttl\na,1,00:59:59.25\n", hour),
+        ("key,value,ttl\na,1,\"2 days, 1:00:00\"\n", "key,value,ttl\na,1,49h\n"),
+        (r#"{"key":"a","value":"1","expires_at":1896091200000}"#, end),
+        (r#"{"key":"a","value":"1","expires_at":1896091200.0}"#, end),
+        ("key\tvalue\tencoding\na\t\\x31\tescaped\n", "key,value\na,1\n"),
+    ] {
+        let rows = read(file.as_bytes()).unwrap_or_else(|flaw| panic!("{file}: {flaw:?}"));
+        assert_eq!(rows, read(clean.as_bytes()).unwrap(), "{file}");
+    }
+}
+
+#[test]
+fn an_export_that_may_mean_something_else_is_refused() {
+    let keys_only = ETCD.replace(r#","value":"/woB""#, "").replace(r#","value":"YXBwbGU=""#, "");
+    for (file, cause) in [
+        ("key,value\na,\\x6170\n", "encoding"),
+        ("key,value\na,\"\"\nb,\n", "line 3 has no value"),
+        ("key,value\nb,\na,\"\"\n", "line 2 has no value"),
+        ("\"key\",\"value\"\n\"a\",\n", "missing"),
+        ("\"key\",\"value\"\n\"a\",NA\n", "missing"),
+        ("key\tvalue\na\tC:\\\\dir\n", "escape"),
+        ("key\tvalue\na\tone\\ntwo\n", "escape"),
+        ("key|value\na|\"a string of JSON\"\n", "quotes"),
+        (",key,value\nfirst,a,1\n", "first column"),
+        (r#"{"key":{"0":"a"},"value":{"0":"1"}}"#, "orient"),
+        (r#"{"key":"a","value":"1","expires_at":20300131}"#, "with its zone"),
+        (&ETCD.replace("\"count\"", "\"more\":true,\"count\""), "--limit"),
+        (&ETCD.replace(":1,", ":1,\"lease\":7587900056644824585,"), "has a lease"),
+        (&keys_only, "--keys-only"),
+        (&CONSUL.replace(":0,", ":42,"), "has flags"),
+        (&CONSUL.replace(":0,", ":0,\"Session\":\"adf4238a\","), "has a session"),
+        ("1 key\n\nKEY                        VALUE\n{\"key\":\"a\",\"value\":\"1\"}\n", "key export"),
+    ] {
+        let flaw = read(file.as_bytes()).expect_err(file);
+        assert!(flaw.cause.contains(cause), "{file}: {flaw:?}");
     }
 }

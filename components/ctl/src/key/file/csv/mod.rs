@@ -29,6 +29,10 @@ pub(super) struct CsvReader {
     header: Header,
     /// The number of cells in the last row of data.
     last_width: Option<usize>,
+    /// True after an empty value in quotes ...
+    has_quoted_empty: bool,
+    /// ... and the line of the first one without them.
+    bare_empty_line: Option<u64>,
 }
 
 pub(super) struct Header {
@@ -93,7 +97,7 @@ impl CsvReader {
             (ReaderBuilder::new().delimiter(header.delimiter).build(), vec![0; CELLS_MAX]);
         // The parser drops a byte order mark from its first input, where it would be a part of a key.
         parser.read_record(b"\n", &mut [0], &mut ends);
-        CsvReader { parser, ends, header, last_width: None }
+        CsvReader { parser, ends, header, last_width: None, has_quoted_empty: false, bare_empty_line: None }
     }
 
     /// Returns the fields of the next row of data, with the number of its first line.
@@ -105,7 +109,7 @@ impl CsvReader {
             let line = lines.number;
             let cells = self.cells(first, lines)?;
             if let Some(fields) =
-                self.fields(cells, lines.is_terminated).map_err(|cause| Flaw { line, cause })?
+                self.fields(cells, line, lines.is_terminated).map_err(|cause| Flaw { line, cause })?
             {
                 return Ok(Some((line, fields)));
             }

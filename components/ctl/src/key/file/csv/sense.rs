@@ -3,22 +3,34 @@
 use super::{Cell, CsvReader};
 use crate::key::file::{
     Fields,
-    fields::{ENCODING, KEY, NAMES, NULLS, VALUE, find_place},
+    fields::{ENCODING, KEY, NAMES, NULLS, VALUE, filled, find_place},
     is_blank, is_comment, quoted,
 };
 
 /// The labels of a spreadsheet's last row.
 const TOTALS: [&str; 4] = ["Total", "TOTAL", "Grand Total", "Sum"];
 
-/// The quotes of other programs and of word processors, and the formula that keeps a number as text.
-const OTHER_QUOTES: [(&str, &str); 5] = [("'", "'"), ("“", "”"), ("„", "“"), ("‘", "’"), ("=\"", "\"")];
+/// The quotes of other programs and of word processors, the formula that keeps a number as text, and the bytes of Python and SQL.
+const OTHER_QUOTES: [(&str, &str); 8] =
+    [("'", "'"), ("“", "”"), ("„", "“"), ("‘", "’"), ("=\"", "\""), ("b'", "'"), ("X'", "'"), ("x'", "'")];
+
+/// The characters behind a backslash in the forms with tabs that PostgreSQL, MySQL and jq write.
+const TAB_ESCAPES: [char; 8] = ['\\', 'n', 'r', 't', 'b', 'f', 'v', '0'];
 
 impl CsvReader {
     /// Returns `None` for a row that is no data.
-    pub(super) fn fields(&mut self, cells: Vec<Cell>, is_terminated: bool) -> Result<Option<Fields>, String> {
+    pub(super) fn fields(
+        &mut self,
+        cells: Vec<Cell>,
+        line: u64,
+        is_terminated: bool,
+    ) -> Result<Option<Fields>, String> {
         let is_exported = self.is_exported(&cells);
         if !is_exported && !self.is_data(&cells)? {
             return Ok(None);
+        }
+        if !is_exported {
+            self.check_notation(&cells, line)?;
         }
         let (mut fields, width) = (Fields::default(), cells.len());
         for (at, cell) in cells.into_iter().enumerate() {
@@ -32,6 +44,11 @@ impl CsvReader {
                 }
                 Some(place) => fields[place] = Some(cell.text),
                 None if cell.is_empty() => {}
+                // Data frames number their rows in a first column without a name.
+                None if at == 0 && cell.text.parse::<u64>().is_ok() => {}
+                None if at == 0 => {
+                    return Err("the first column has no name: name it, or remove it".to_owned());
+                }
                 None => {
                     return Err(format!(
                         "cell {} has no name in the header: {}",
@@ -84,6 +101,49 @@ impl CsvReader {
             () => return Ok(true),
         };
         Err(format!("it may be {doubt}: remove it, or put only its cells in quotes"))
+    }
+
+    /// Refuses a row that may have a database's notation for bytes, or for a missing value.
+    fn check_notation(&mut self, cells: &[Cell], line: u64) -> Result<(), String> {
+        let cell = |place| cells.get(self.header.columns.iter().position(|it| *it == Some(place))?);
+        let (Some(key), Some(value)) = (cell(KEY), cell(VALUE)) else { return Ok(()) };
+        let delimiter = self.header.delimiter;
+        if filled(cell(ENCODING).map(|cell| &*cell.text)).is_none()
+            && let Some(cell) =
+                [key, value].into_iter().find(|cell| cell.may_have_escapes(delimiter == b'\t'))
+        {
+            return Err(format!(
+                "the backslash in {} may begin an escape: export CSV with a column encoding, such as hex, or put the cell in quotes",
+                quoted(&cell.text)
+            ));
+        }
+        // Database shells write tabs and bars without any quoting, so there a quote may be a part of the value.
+        if b"\t|".contains(&delimiter)
+            && !self.header.is_quoted
+            && !key.is_quoted
+            && value.has_needless_quotes()
+        {
+            return Err(
+                "the quotes may be a part of the value: export CSV with commas, or quote the key too"
+                    .to_owned(),
+            );
+        }
+        if self.header.is_quoted && !value.is_quoted && ["", "NA"].contains(&&*value.text) {
+            return Err(
+                "a value without quotes may stand for a missing one: remove the row, or put it in quotes"
+                    .to_owned(),
+            );
+        }
+        if value.text.is_empty() && value.is_quoted {
+            self.has_quoted_empty = true;
+        } else if value.text.is_empty() {
+            self.bare_empty_line.get_or_insert(line);
+        }
+        self.bare_empty_line.filter(|_| self.has_quoted_empty).map_or(Ok(()), |line| {
+            Err(format!(
+                "line {line} has no value, which beside \"\" stands for NULL: remove the row, or write \"\""
+            ))
+        })
     }
 
     /// Refuses a row that may be cut, or shifted by a delimiter in its value. Some programs end every row with a delimiter.
@@ -144,6 +204,23 @@ impl Cell {
             () if OTHER_QUOTES.iter().any(is_enclosed) => "has quotes that CSV does not know",
             () => return None,
         })
+    }
+
+    fn may_have_escapes(&self, is_between_tabs: bool) -> bool {
+        let is_escape = |rest: &str| {
+            let digits = rest.strip_prefix('x').and_then(|rest| rest.get(..2));
+            digits.is_some_and(|digits| digits.bytes().all(|digit| digit.is_ascii_hexdigit()))
+                || (is_between_tabs && rest.starts_with(TAB_ESCAPES))
+        };
+        let mut rests = self.text.match_indices('\\').map(|(at, _)| &self.text[at + 1..]);
+        !self.is_quoted && (self.text == r"\x" || rests.any(is_escape))
+    }
+
+    fn has_needless_quotes(&self) -> bool {
+        self.is_quoted
+            && !self.text.is_empty()
+            && !self.text.contains(['\t', '|', ',', ';', '"', '\\'])
+            && Cell { text: self.text.clone(), is_quoted: false }.doubt(false).is_none()
     }
 
     fn is_empty(&self) -> bool {
