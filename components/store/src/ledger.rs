@@ -11,8 +11,9 @@
 //! themselves, for entries go to the disk, are applied, and can then be read back.
 //!
 //! Requests that are still arriving, and answers that are still leaving, drain only as fast as a client sends and
-//! reads. Each of these two accounts therefore has a bound of its own, so that stalled clients leave room for the
-//! writes of others. A single request or answer above this bound passes alone.
+//! reads. So they count against no share of the other accounts, which divide what these two leave. Each of the two has
+//! a bound of its own, of which a single reservation leaves a part to others. A larger one takes its excess from a
+//! common pool. Bounds and pool add up to less than the limit, so writes always have memory.
 
 use std::sync::{
     Arc,
@@ -21,7 +22,7 @@ use std::sync::{
 
 use bytes::Bytes;
 
-use crate::limits::SLICE_LEDGER_PART;
+use crate::limits::{EXCESS_SIXTEENTHS, OTHERS_LEDGER_PART, SLICE_LEDGER_PART};
 
 /// The purpose of a reservation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -95,11 +96,11 @@ impl Account {
         }
     }
 
-    /// Returns the sixteenths of the limit that the account itself may reach, unless it holds a single reservation.
-    fn own_sixteenths(self) -> u64 {
+    /// Returns the sixteenths of the limit that the account itself may reach, if it drains at the pace of clients.
+    fn paced_sixteenths(self) -> Option<u64> {
         match self {
-            Account::Requests => 3,
-            Account::Answers => 4,
+            Account::Requests => Some(3),
+            Account::Answers => Some(4),
             Account::Proposals
             | Account::Control
             | Account::Entries
@@ -107,7 +108,7 @@ impl Account {
             | Account::Reread
             | Account::SnapshotsSent
             | Account::SnapshotsReceived
-            | Account::Transport => 16,
+            | Account::Transport => None,
         }
     }
 
@@ -133,6 +134,10 @@ pub struct Ledger {
     limit_bytes: u64,
     total_bytes: AtomicU64,
     accounts: [AtomicU64; Account::ALL.len()],
+    /// The bytes of requests and of answers that count against the bound of their account ...
+    bounded: [AtomicU64; Account::ALL.len()],
+    /// ... and the rest of the large ones.
+    excess_bytes: AtomicU64,
     refusals: [AtomicU64; Account::ALL.len()],
     /// True after another store's entries were refused, until the workers have dropped the entries that can be read
     /// back.
@@ -167,6 +172,8 @@ impl Ledger {
             limit_bytes,
             total_bytes: AtomicU64::new(0),
             accounts: Default::default(),
+            bounded: Default::default(),
+            excess_bytes: AtomicU64::new(0),
             refusals: Default::default(),
             wants_relief: AtomicBool::new(false),
         })
@@ -178,10 +185,17 @@ impl Ledger {
         self.limit_bytes
     }
 
-    /// Returns the bytes that an account may have, unless it holds a single reservation.
+    /// Returns the part of an account's bound that one client may take. The rest is for others.
     #[must_use]
-    pub fn account_limit_bytes(&self, account: Account) -> u64 {
-        self.limit_bytes / 8 * account.own_sixteenths() / 2
+    pub fn client_part_bytes(&self, account: Account) -> u64 {
+        let part = |own| self.sixteenths(own) - self.limit_bytes / OTHERS_LEDGER_PART;
+        account.paced_sixteenths().map_or(self.limit_bytes, part)
+    }
+
+    /// Returns the size above which a request or an answer never fits.
+    #[must_use]
+    pub fn single_bytes_max(&self, account: Account) -> u64 {
+        self.client_part_bytes(account) + self.sixteenths(EXCESS_SIXTEENTHS)
     }
 
     /// Returns the size for the slices of a long task: the wanted one, or less if the limit is small.
@@ -253,41 +267,63 @@ impl Ledger {
         self.wants_relief.store(false, Ordering::Release);
     }
 
+    fn sixteenths(&self, count: u64) -> u64 {
+        self.limit_bytes / 8 * count / 2
+    }
+
+    /// Returns the sum to which a reservation for this account may raise all accounts.
     fn ceiling(&self, account: Account) -> u64 {
-        self.limit_bytes / 8 * account.share_eighths()
+        let paced_bytes = match account.paced_sixteenths() {
+            Some(_) => 0,
+            None => self.account_bytes(Account::Requests) + self.account_bytes(Account::Answers),
+        };
+        paced_bytes + (self.limit_bytes - paced_bytes) / 8 * account.share_eighths()
+    }
+
+    /// Returns the sums in which the bytes of a reservation count that lie above `below_bytes`: each with its part of
+    /// them, and its bound.
+    fn sums(&self, account: Account, below_bytes: u64, bytes: u64) -> [(&AtomicU64, u64, u64); 3] {
+        let (own, within_bytes, excess_bytes) = account.paced_sixteenths().map_or((0, 0, 0), |own| {
+            let within_bytes = bytes.min(self.client_part_bytes(account).saturating_sub(below_bytes));
+            (own, within_bytes, bytes - within_bytes)
+        });
+        [
+            (&self.bounded[account.place()], within_bytes, self.sixteenths(own)),
+            (&self.excess_bytes, excess_bytes, self.sixteenths(EXCESS_SIXTEENTHS)),
+            (&self.total_bytes, bytes, self.ceiling(account)),
+        ]
     }
 
     /// Adds to a reservation that has `reserved_bytes` already.
     fn try_add(&self, account: Account, reserved_bytes: u64, bytes: u64) -> bool {
-        let own_ceiling = self.account_limit_bytes(account);
-        let own = &self.accounts[account.place()];
-        let is_allowed = |own| own == reserved_bytes + bytes || own <= own_ceiling;
-        let is_added = add_within(own, bytes, is_allowed) && {
-            let ceiling = self.ceiling(account);
-            let has_room = add_within(&self.total_bytes, bytes, |total| total <= ceiling);
-            if !has_room {
-                own.fetch_sub(bytes, Ordering::AcqRel);
-            }
-            has_room
+        let sums = self.sums(account, reserved_bytes, bytes);
+        let Some(refused) = sums.iter().position(|(sum, part, bound)| !add_within(sum, *part, *bound)) else {
+            self.accounts[account.place()].fetch_add(bytes, Ordering::AcqRel);
+            return true;
         };
-        if !is_added {
-            self.refusals[account.place()].fetch_add(1, Ordering::Relaxed);
-        }
-        is_added
+        sums[..refused].iter().for_each(|(sum, part, _)| take_from(sum, *part));
+        self.refusals[account.place()].fetch_add(1, Ordering::Relaxed);
+        false
     }
 
-    fn subtract(&self, account: Account, bytes: u64) {
-        let account_before = self.accounts[account.place()].fetch_sub(bytes, Ordering::AcqRel);
-        let total_before = self.total_bytes.fetch_sub(bytes, Ordering::AcqRel);
-        assert!(account_before >= bytes, "an account gives back what it has");
-        assert!(total_before >= bytes, "what is given back was reserved");
+    /// Takes from a reservation that keeps `kept_bytes`.
+    fn subtract(&self, account: Account, kept_bytes: u64, bytes: u64) {
+        take_from(&self.accounts[account.place()], bytes);
+        self.sums(account, kept_bytes, bytes).into_iter().for_each(|(sum, part, _)| take_from(sum, part));
     }
 }
 
-/// Adds `bytes` if the sum is allowed.
-fn add_within(sum: &AtomicU64, bytes: u64, is_allowed: impl Fn(u64) -> bool) -> bool {
-    let add = |sum: u64| sum.checked_add(bytes).filter(|sum| is_allowed(*sum));
-    sum.fetch_update(Ordering::AcqRel, Ordering::Acquire, add).is_ok()
+/// Adds `bytes` if the sum stays within its bound.
+fn add_within(sum: &AtomicU64, bytes: u64, bound: u64) -> bool {
+    let add = |sum: u64| sum.checked_add(bytes).filter(|sum| *sum <= bound);
+    bytes == 0 || sum.fetch_update(Ordering::AcqRel, Ordering::Acquire, add).is_ok()
+}
+
+fn take_from(sum: &AtomicU64, bytes: u64) {
+    if bytes > 0 {
+        let before = sum.fetch_sub(bytes, Ordering::AcqRel);
+        assert!(before >= bytes, "what is given back was reserved");
+    }
 }
 
 impl Reservation {
@@ -310,7 +346,7 @@ impl Reservation {
     /// Gives back what exceeds `bytes`.
     pub fn shrink_to(&mut self, bytes: u64) {
         if bytes < self.bytes {
-            self.ledger.subtract(self.account, self.bytes - bytes);
+            self.ledger.subtract(self.account, bytes, self.bytes - bytes);
             self.bytes = bytes;
         }
     }
@@ -318,20 +354,30 @@ impl Reservation {
     /// Takes over another reservation of the same ledger and account.
     pub(crate) fn absorb(&mut self, mut other: Reservation) {
         assert_eq!(self.account, other.account, "bytes stay in their account");
+        self.assert_unpaced();
         self.bytes += std::mem::take(&mut other.bytes);
     }
 
     /// Takes out a part; `None` if the reservation is smaller.
     pub(crate) fn split(&mut self, bytes: u64) -> Option<Reservation> {
+        self.assert_unpaced();
         self.bytes = self.bytes.checked_sub(bytes)?;
         Some(Reservation { ledger: Arc::clone(&self.ledger), account: self.account, bytes })
     }
 
     /// Moves the bytes to another account. This never fails: an admitted request is not refused on its way.
     pub(crate) fn move_to(&mut self, account: Account) {
+        self.assert_unpaced();
         self.ledger.accounts[account.place()].fetch_add(self.bytes, Ordering::AcqRel);
         self.ledger.accounts[self.account.place()].fetch_sub(self.bytes, Ordering::AcqRel);
         self.account = account;
+    }
+
+    fn assert_unpaced(&self) {
+        assert!(
+            self.account.paced_sixteenths().is_none(),
+            "the excess of a request or an answer follows its size"
+        );
     }
 
     /// Ties this reservation to a payload: it ends when the payload's last clone is dropped.
@@ -405,18 +451,46 @@ mod tests {
     #[test]
     fn clients_that_stand_still_leave_room_for_writes() {
         let ledger = Ledger::new(800);
-        let requests = ledger.reserve(Account::Requests, 150).expect("three sixteenths");
-        assert!(ledger.reserve(Account::Requests, 1).is_none());
-        let answers = ledger.reserve(Account::Answers, 200).expect("a quarter");
-        assert!(ledger.reserve(Account::Answers, 1).is_none());
-        let write = ledger.reserve(Account::Proposals, 50).expect("the rest of the half");
-        drop((requests, answers, write));
+        let (requests, answers) = (fill(&ledger, Account::Requests), fill(&ledger, Account::Answers));
+        assert_eq!((requests.len(), answers.len()), (150, 200), "three sixteenths, and a quarter");
+        let writes = fill(&ledger, Account::Proposals);
+        assert_eq!(writes.len(), 224, "half of the rest");
+        drop((requests, answers, writes));
         let mut large = ledger.reserve(Account::Answers, 400).expect("a single one may be larger");
-        assert!(large.grow(300), "also when it grows");
-        assert!(ledger.reserve(Account::Answers, 1).is_none());
+        assert!(large.grow(50) && !large.grow(1), "also when it grows");
+        assert_eq!(large.bytes(), ledger.single_bytes_max(Account::Answers));
+        assert_eq!(fill(&ledger, Account::Answers).len(), 50);
+        large.shrink_to(100);
+        assert_eq!(fill(&ledger, Account::Answers).len(), 100);
+        assert!(ledger.reserve(Account::Requests, 400).is_some(), "its excess is given back");
         drop(large);
-        assert!(ledger.reserve(Account::Answers, 701).is_none());
         assert_eq!((ledger.reserved_bytes(), ledger.account_bytes(Account::Answers)), (0, 0));
+    }
+
+    /// Reserves all that is left, in single bytes.
+    fn fill(ledger: &Arc<Ledger>, account: Account) -> Vec<Reservation> {
+        std::iter::from_fn(|| ledger.reserve(account, 1)).collect()
+    }
+
+    #[test]
+    fn no_request_or_answer_of_any_size_stops_the_writes_of_others() {
+        for (request_bytes, answer_bytes) in (0..=64).flat_map(|one| (0..=64).map(move |other| (one, other)))
+        {
+            let ledger = Ledger::new(640);
+            let _slow = [(Account::Requests, request_bytes), (Account::Answers, answer_bytes)]
+                .map(|(account, bytes)| ledger.reserve(account, bytes * 10));
+            // A write of another client arrives, is answered, and goes through each stage.
+            let _others = [Account::Requests, Account::Answers].map(|account| {
+                let others = fill(&ledger, account);
+                assert!(others.len() >= 40, "{account:?} beside {request_bytes} and {answer_bytes}");
+                others
+            });
+            let stages = [Account::Proposals, Account::Received, Account::Reread, Account::Transport]
+                .map(|account| fill(&ledger, account));
+            let rooms = stages.each_ref().map(Vec::len);
+            assert!(rooms[0] >= 60 && rooms.iter().all(|room| *room >= 15), "{rooms:?}");
+            assert!(ledger.reserved_bytes() <= 640);
+        }
     }
 
     #[test]

@@ -70,6 +70,13 @@ pub(crate) const RESERVED_PEERS_MAX: usize = 128;
 /// ledger is not filled by one of them.
 pub(crate) const LEDGER_PART: u64 = 16;
 
+/// The part of the ledger's limit that one client leaves to others, among the requests and among the answers.
+pub(crate) const OTHERS_LEDGER_PART: u64 = 16;
+
+/// The sixteenths of the ledger's limit by which large requests and answers may together exceed a client's part. With the
+/// bounds of both accounts that makes 13, so the smallest ledger, of 64 MiB, keeps 6 MiB for new writes.
+pub(crate) const EXCESS_SIXTEENTHS: u64 = 6;
+
 /// A peer that a leader has not heard for this long is reported as down.
 pub(crate) const PEER_DOWN_AFTER: Duration = Duration::from_secs(10);
 

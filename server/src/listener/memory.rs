@@ -23,9 +23,6 @@ const OWN_BYTES_MAX: usize = 256 << 10;
 /// The most connections of one host that get so much. Further ones get [`OWN_BYTES_MIN`].
 const LARGE_CONNECTIONS_MAX: usize = 64;
 
-/// The part of the ledger's limit that a host must leave to others, in each account.
-const OTHERS_PART: u64 = 16;
-
 /// The part of the ledger's limit that one connection may reserve. A single request or answer may take more.
 const LEDGER_PART: u64 = 8;
 
@@ -83,7 +80,7 @@ impl ConnectionMemory {
         if !add_within(&self.reserved_bytes, bytes, ledger.limit_bytes() / LEDGER_PART) {
             return false;
         }
-        let host_max = ledger.account_limit_bytes(account) - ledger.limit_bytes() / OTHERS_PART;
+        let host_max = ledger.client_part_bytes(account);
         let is_taken = add_within(self.usage.host.reserved(account), bytes, host_max);
         if !is_taken {
             self.reserved_bytes.fetch_sub(bytes, Ordering::AcqRel);
@@ -141,6 +138,11 @@ impl HeldBytes {
             self.memory.release_parts(self.account, bytes as u64);
         }
         is_reserved
+    }
+
+    /// Returns the size above which waiting for memory is in vain.
+    pub(super) fn bytes_max(&self) -> u64 {
+        self.memory.ledger.get().map_or(u64::MAX, |ledger| ledger.single_bytes_max(self.account))
     }
 
     /// Lets a stream wait for memory. Returns `None` if the windows of the host's waiting streams would exceed `memory_limit`.
@@ -226,6 +228,7 @@ mod tests {
         let light = ConnectionMemory::new(slot, Usage::new(Arc::default(), 0));
         let mut small = light.hold(Account::Answers);
         assert!(small.grow(OWN_BYTES_MAX));
+        assert!(small.grow(512 << 10), "a large answer leaves a sixteenth to others");
         assert!(!small.grow(1), "the account is full");
         first.shrink(4 << 20);
         assert!(small.grow(1));

@@ -110,6 +110,12 @@ where
         if is_counted || self.reserve(message_bytes) {
             return Ok(Some(bytes));
         }
+        let bytes_max = self.held.bytes_max();
+        if message_bytes as u64 > bytes_max {
+            return Err(Status::resource_exhausted(format!(
+                "the request has {message_bytes} bytes, and this store's memory_limit allows {bytes_max}: divide it"
+            )));
+        }
         let stall = if self.messages == Messages::Many { self.held.stall() } else { None };
         let Some(stall) = stall else {
             let text =

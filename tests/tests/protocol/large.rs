@@ -138,6 +138,20 @@ async fn the_unpacked_bytes_count_against_the_limit_and_the_ledger() -> Result<(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_message_that_would_take_the_memory_of_all_writes_is_refused_for_good() -> Result<()> {
+    let cluster =
+        alone(Options { configuration: "memory_limit = '64MiB'".to_owned(), ..Options::default() }).await?;
+    let context = context_of(&cluster, "a").await?;
+    let (_, status) =
+        call(&cluster, RAW_PUT, "identity", &put(context.as_ref(), "a", vec![0; 40 << 20])).await?;
+    assert!(
+        status.code() == Code::ResourceExhausted && status.message().contains("memory_limit"),
+        "{status}"
+    );
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn each_request_of_a_batch_above_the_limit_gets_its_own_answer() -> Result<()> {
     let cluster = alone(Options::default()).await?;
     let (client, context) = (cluster.client().await?, context_of(&cluster, "a").await?);
