@@ -8,7 +8,7 @@ pub const STORED_KEY_BYTES_MAX: usize = ((KEY_BYTES_MAX + 4) / 8 + 1) * 9;
 
 /// The largest answer, in bytes. An answer is whole or refused, never cut short: a client that gets fewer pairs than it
 /// asked for takes that for the end of the region. Java's client sends no end key, and so asks for the rest of a region
-/// whatever its user wants. A whole region of a small cluster, 96 MiB, therefore fits.
+/// whatever its user wants. A whole region of a small cluster, 96 MiB, therefore fits, and a store splits a larger one for it.
 pub const ANSWER_BYTES_MAX: usize = 128 << 20;
 
 /// The bytes after which a page of placement's rows ends. The last row may exceed them, so that every row fits. One

@@ -553,6 +553,13 @@ pub(crate) const LONG_READS_MAX: usize = 1_024;
 /// values. Stock clients wait for 20 s at the most.
 pub(crate) const LONG_READ_TIME_MAX: Duration = Duration::from_secs(30);
 
+/// The work of a failed read that each part of its region gets. It leaves a retry time to wait behind other reads.
+pub(crate) const WAYPOINT_WORK_TIME: Duration = Duration::from_secs(5);
+
+/// The sixteenths of the ledger's limit that a long read may gather. A single answer may have nine: the rest is for
+/// the last slice, and for the messages around the pairs.
+pub(crate) const ANSWER_SIXTEENTHS: u64 = 7;
+
 /// Keys that the sizer remembers while it counts a region. The parts then differ from equal ones by a thousandth of the
 /// region, and keys of the greatest length take 16 MiB.
 pub(crate) const SAMPLED_KEYS_MAX: usize = 2_048;

@@ -6,7 +6,7 @@ use crc::{CRC_64_XZ, Crc, Table};
 use engine::KvSnapshot;
 use types::{Answer, KeyRange, memcomparable::decode_key};
 
-use super::{Budget, ReadScope, check_count, live, passed::Passed};
+use super::{Budget, Progress, ReadScope, check_count, live, passed::Passed};
 use crate::{Result, limits::QUERY_RANGES_MAX, value::Stored};
 
 /// The algorithm, with tables for 16 bytes at a time.
@@ -34,6 +34,10 @@ impl Checksum {
             total_bytes: 0,
             expired: Passed::default(),
         })
+    }
+
+    pub(super) fn progress(&self) -> Option<Progress> {
+        self.ranges.front().map(|rest| Progress::new(self.ranges.len(), rest, false))
     }
 
     pub(super) fn advance(

@@ -22,6 +22,7 @@ mod placement_rows;
 mod point;
 mod scan;
 
+use bytes::Bytes;
 use engine::KvSnapshot;
 use types::{Answer, KeyRange, Query, RegionId};
 
@@ -45,6 +46,15 @@ pub struct ReadScope<'a> {
 
 /// A query that is being answered.
 pub struct Reading(Work);
+
+/// The place that a read of ranges has reached.
+#[derive(Debug)]
+pub struct Progress {
+    /// The number of ranges that are not finished.
+    pub range_count: usize,
+    /// The key between the pairs that are read in the first of them, and the others.
+    pub key: Bytes,
+}
 
 enum Work {
     /// A query that is answered in one slice.
@@ -92,6 +102,17 @@ impl Reading {
         }
     }
 
+    /// Returns the place of an unfinished scan or checksum.
+    #[must_use]
+    pub fn progress(&self) -> Option<Progress> {
+        match &self.0 {
+            Work::Short(_) | Work::BatchGet(_) => None,
+            Work::Scans(work) => work.progress(),
+            Work::Checksum(work) => work.progress(),
+            Work::Txn(work) => work.progress(),
+        }
+    }
+
     /// Returns the range of the deleted keys that a transaction's scan has passed, if they were many.
     #[must_use]
     pub fn passed_deletions(&self) -> Option<KeyRange> {
@@ -128,6 +149,15 @@ impl Reading {
             Work::Checksum(work) => work.advance(scope, snapshot, budget),
             Work::Txn(work) => Ok(work.advance(scope, snapshot, budget)?.map(Answer::Txn)),
         }
+    }
+}
+
+impl Progress {
+    pub(crate) fn new(range_count: usize, rest: &KeyRange, is_reverse: bool) -> Progress {
+        // A read goes on at its last key with a zero behind it, which may be longer than a key may be.
+        let last_key = rest.start_key.strip_suffix(&[0]).unwrap_or(&rest.start_key);
+        let key = if is_reverse { rest.end_key.clone() } else { rest.start_key.slice_ref(last_key) };
+        Progress { range_count, key }
     }
 }
 
@@ -177,7 +207,6 @@ pub(crate) fn answer(
 
 #[cfg(test)]
 mod tests {
-    use bytes::Bytes;
     use types::Scan;
 
     use super::*;

@@ -5,7 +5,7 @@ use std::{collections::VecDeque, ops::ControlFlow};
 use engine::KvSnapshot;
 use types::{Answer, Scan};
 
-use super::{Budget, ReadScope, answer_size::PairBuffer, check_count, live, passed::Passed};
+use super::{Budget, Progress, ReadScope, answer_size::PairBuffer, check_count, live, passed::Passed};
 use crate::{Result, limits::QUERY_PAIRS_MAX};
 
 /// The pairs of several scans, one scan after the other.
@@ -26,6 +26,10 @@ impl Scans {
 
     pub(super) fn gathered_bytes(&self) -> usize {
         self.buffer.taken_bytes()
+    }
+
+    pub(super) fn progress(&self) -> Option<Progress> {
+        self.scans.front().map(|scan| Progress::new(self.scans.len(), &scan.range, scan.is_reverse))
     }
 
     pub(super) fn advance(

@@ -17,7 +17,7 @@ use crate::{
     Error, Result,
     keys::{self, TxnRow},
     limits::{LOCK_SLICE_BYTES, QUERY_PAIRS_MAX, QUERY_RANGES_MAX},
-    read::{Budget, ReadScope, answer_size::Allowance, check_count, live::behind, passed::Passed},
+    read::{Budget, Progress, ReadScope, answer_size::Allowance, check_count, live::behind, passed::Passed},
     value::Malformed,
 };
 
@@ -88,6 +88,11 @@ impl TxnReading {
 
     pub(crate) fn gathered_bytes(&self) -> usize {
         self.allowance.taken_bytes()
+    }
+
+    pub(crate) fn progress(&self) -> Option<Progress> {
+        let is_reverse = matches!(&self.query, TxnQuery::Scan(scan) if scan.is_reverse);
+        self.ranges.front().map(|rest| Progress::new(self.ranges.len(), rest, is_reverse))
     }
 
     pub(crate) fn passed_deletions(&self) -> Option<KeyRange> {

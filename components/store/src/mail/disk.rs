@@ -6,7 +6,7 @@ use engine::{KvSnapshot, LogBatch};
 use kv::read::Reading;
 use types::{Answer, Instant, Region, RegionId, Token};
 
-use crate::{ledger::Reservation, outbox::Outbox, request::Responder};
+use crate::{ledger::Reservation, outbox::Outbox, request::Responder, size::Waypoints};
 
 /// The log writes of one worker's round.
 #[derive(Default)]
@@ -47,4 +47,6 @@ pub(crate) struct LongRead {
     pub(crate) awaited_until: Instant,
     /// The time at which the snapshot is released, finished or not.
     pub(crate) ends_by: Instant,
+    /// `None` if its client can ask for less.
+    pub(crate) waypoints: Option<Waypoints>,
 }

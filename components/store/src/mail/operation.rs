@@ -46,7 +46,7 @@ pub(crate) enum OperationMail {
 }
 
 impl OperationMail {
-    /// Returns the mail about a region that a count at this version has found too large.
+    /// Returns the mail about a region that a count or a read at this version has found too large.
     pub(crate) fn oversized(version: u64, keys: Vec<Bytes>) -> OperationMail {
         OperationMail::Split(SplitStage::Oversized { version, keys })
     }

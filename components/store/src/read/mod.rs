@@ -81,6 +81,7 @@ use crate::{
     },
     router::Router,
     shared::{Shared, parts},
+    size::{SplitLimit, Waypoints},
     txn::Txns,
     view::{RegionView, ViewState, Views},
 };
@@ -95,6 +96,7 @@ parts! {
     ledger: Ledger,
     loads: Loads,
     router: Router,
+    split_limit: SplitLimit,
     txns: Txns,
     version: ActiveVersion,
     views: Views,
@@ -311,6 +313,7 @@ impl ReadWorker {
                 time,
                 awaited_until: awaited_until(arrived, timeout),
                 ends_by: now + LONG_READ_TIME_MAX,
+                waypoints: (!ready.read.request.context.can_page).then(Waypoints::default),
             })),
             Err(error) => responder.reply(Err(self.parts.damage.answer(error, &region))),
         }

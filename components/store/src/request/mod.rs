@@ -34,6 +34,8 @@ pub struct RequestContext {
     pub wants_token: bool,
     /// The answer of [`crate::is_light_client`] for the client.
     pub is_light: bool,
+    /// True if the client asks for less after a read that was too large or too slow. For others the region is split.
+    pub can_page: bool,
 }
 
 /// Answers one request, exactly once: by [`Responder::reply`], or by being dropped, which answers "undetermined".

@@ -12,6 +12,7 @@ mod expiry;
 mod faulty;
 mod fitness;
 mod handovers;
+mod large_reads;
 mod leases;
 mod ledger;
 mod load;

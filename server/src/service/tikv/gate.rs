@@ -207,6 +207,7 @@ impl Gate {
             timeout: [self.timeout, context.timeout].into_iter().flatten().min(),
             wants_token: context.token.is_some(),
             is_light: self.is_light,
+            can_page: self.client == ClientKind::Sheaf,
         }
     }
 }

@@ -24,7 +24,7 @@ impl Oversized {
     }
 }
 
-/// Takes the result of a count that has found the region too large.
+/// Takes the result of a count or a read that has found the region too large.
 pub(super) fn on_oversized(peer: &mut impl Context, now: Instant, version: u64, keys: Vec<Bytes>) {
     if !peer.is_leader() {
         // The present leader counts for itself.

@@ -133,6 +133,17 @@ impl Cluster {
         Cluster { first_version, memory_limit_bytes: 64 * LEDGER_BYTES, ..Cluster::empty() }.with_started(1)
     }
 
+    /// Starts `count` stores whose regions may grow far beyond their largest answer, which has 7 MiB.
+    pub(crate) fn with_large_regions(count: u64) -> Cluster {
+        let (region_split_bytes, memory_limit_bytes) = (1 << 30, 16 * LEDGER_BYTES);
+        Cluster { region_split_bytes, memory_limit_bytes, ..Cluster::empty() }.with_started(count)
+    }
+
+    /// Returns the time that all clocks follow.
+    pub(crate) fn true_time(&self) -> Arc<TrueTime> {
+        Arc::clone(&self.time)
+    }
+
     fn with_started(self, count: u64) -> Cluster {
         let mut cluster = self;
         for id in (1_000..1_000 + count).map(StoreId) {
