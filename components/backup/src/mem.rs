@@ -40,6 +40,8 @@ pub struct MemCluster {
     pub lacks_placement: Cell<bool>,
     /// The least owner that may write.
     pub fence: Cell<u64>,
+    /// True while the fence keeps clients out.
+    pub is_closed: Cell<bool>,
     applied: Cell<Index>,
     last_pin_id: Cell<u64>,
 }
@@ -200,9 +202,22 @@ impl Target for MemCluster {
             .ok_or_else(|| Error::port("the record has changed"))
     }
 
-    async fn fence(&self, _: StoreId, range: &KeyRange, least_owner: u64) -> Result<Vec<KeyRange>> {
+    fn closes_ranges(&self) -> bool {
+        true
+    }
+
+    async fn fence(
+        &self,
+        _: StoreId,
+        range: &KeyRange,
+        least_owner: u64,
+        closed: Option<&KeyRange>,
+    ) -> Result<Vec<KeyRange>> {
         yield_once().await;
-        self.fence.update(|fence| fence.max(least_owner));
+        let (least_owner, is_closed) =
+            (self.fence.get(), self.is_closed.get()).max((least_owner, closed.is_some()));
+        self.fence.set(least_owner);
+        self.is_closed.set(is_closed);
         Ok(vec![range.clone()])
     }
 

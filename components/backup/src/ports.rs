@@ -91,12 +91,17 @@ pub trait Target {
     /// Replaces the open restore, unless the record has changed since it was `seen`. Returns the new record.
     fn record(&self, seen: &Restores, open: Option<OpenRestore>) -> impl Future<Output = Result<Restores>>;
 
-    /// Lets the regions of a range that one store leads refuse the writes of lower owners. Returns the keys of those that do.
+    /// Returns whether fences can close a range to clients, and the record has a stage.
+    fn closes_ranges(&self) -> bool;
+
+    /// Lets the regions of a range that one store leads refuse the writes of lower owners, and clients in `closed`. Returns the
+    /// keys of those that do.
     fn fence(
         &self,
         store_id: StoreId,
         range: &KeyRange,
         least_owner: u64,
+        closed: Option<&KeyRange>,
     ) -> impl Future<Output = Result<Vec<KeyRange>>>;
 
     /// Lets regions begin at these keys, and spreads them over the stores.

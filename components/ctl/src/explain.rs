@@ -197,7 +197,7 @@ const ENTRIES: &[Entry] = &[
     },
     Entry {
         word: "restore-open",
-        meaning: "A restore runs, or was interrupted. Clients find only a part of the keys in its range.",
+        meaning: "A restore runs, or was interrupted. Its range is incomplete, and refuses clients.",
         remedy: "Wait, or repeat `sheaf backup restore` with the same backup and range. To keep the range as it is: sheaf backup abandon",
     },
     Entry {

@@ -42,6 +42,11 @@ pub enum Error {
     /// The command belongs to a former owner of a restore.
     #[error("another command has taken this restore over, or has ended it")]
     Fenced,
+    /// The request has keys in the range of an open restore.
+    #[error(
+        "a restore of these keys has not ended: retry after it. An operator sees it in `sheaf status`, and can repeat it, or end it with `sheaf backup abandon`"
+    )]
+    Closed,
     /// The session of a command does not allow it. None of it was applied this time.
     #[error(transparent)]
     Session(#[from] SessionRefusal),
@@ -75,6 +80,7 @@ impl Error {
             | Error::TooManyAsked { .. }
             | Error::BelowSafePoint { .. }
             | Error::Fenced
+            | Error::Closed
             | Error::Session(_) => true,
             Error::Corruption { .. } | Error::Engine(_) => false,
         }

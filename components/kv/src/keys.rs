@@ -13,7 +13,7 @@
 //! | tombstone | `6c` `74` region:8 peer:8 | the store's: this peer was destroyed on this store and never returns |
 //! | apply state | `72` region:8 `61` | the store's: the position up to which the region's log is applied |
 //! | archive point | `72` region:8 `64` | the timestamp up to which deletions may be archived; every peer has the same row |
-//! | fence | `72` region:8 `66` | the least owner whose restore may write; every peer has the same row |
+//! | fence | `72` region:8 `66` | the least owner whose restore may write, and the range that is closed to clients; every peer has the same row |
 //! | safe point | `72` region:8 `67` | the timestamp up to which old versions may be gone; every peer has the same row |
 //! | journal state | `72` region:8 `6a` | the region's feeds, and the bounds of its journal on this store |
 //! | merge row | `72` region:8 `6d` | the region's part in a merge under way; every peer has the same row |

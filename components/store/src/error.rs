@@ -126,6 +126,7 @@ pub(crate) fn from_kv(error: kv::Error, region: &Region) -> Error {
         | kv::Error::AnswerTooLarge { .. }
         | kv::Error::TooManyAsked { .. }
         | kv::Error::Fenced
+        | kv::Error::Closed
         | kv::Error::BelowSafePoint { .. } => Error::Invalid(error.to_string()),
         kv::Error::Session(refusal) => Error::Session(refusal),
         kv::Error::Corruption { .. } | kv::Error::Engine(_) => {

@@ -98,6 +98,18 @@ pub struct OpenRestore {
     pub range: KeyRange,
     /// The fencing token of the command that may write: a timestamp of the cluster. Zero below cluster version 3.
     pub owner: u64,
+    pub stage: RestoreStage,
+}
+
+/// The progress of an open restore. After `Writing` clients may be back in parts of the range, so no command writes there again.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum RestoreStage {
+    /// The only stage below cluster version 5.
+    #[default]
+    Writing,
+    /// The range has matched the backup.
+    Complete,
+    Abandoned,
 }
 
 /// Placement's record of restores.

@@ -33,7 +33,12 @@ pub enum Command {
     /// A step of a client's transaction.
     Txn(Box<TxnCommand>),
     /// Lets the region with these keys refuse every later write with an [owner](Request::owner) below this one.
-    Fence { range: KeyRange, least_owner: u64 },
+    Fence {
+        range: KeyRange,
+        least_owner: u64,
+        /// The whole range of the restore, if clients must stay out of it. In a box, so that other commands do not grow.
+        closed: Option<Box<KeyRange>>,
+    },
     /// Gives the region this list, unless it has a newer one. Only stores propose it.
     Feeds(Feeds),
 }
@@ -129,6 +134,28 @@ impl Command {
             Command::DeleteRange { .. } => SizeEffect::RemovesRange,
             Command::Txn(command) => command.size_effect(),
             Command::Fence { .. } | Command::Feeds(_) => SizeEffect::None,
+        }
+    }
+
+    /// Returns whether the command begins a change of values in a range. The steps that end a transaction do not, nor does the
+    /// upkeep of stores.
+    #[must_use]
+    pub fn begins_change_in(&self, range: &KeyRange) -> bool {
+        match self {
+            Command::Put(Pair { key, .. })
+            | Command::Delete { key }
+            | Command::CompareAndSwap(CompareAndSwap { key, .. }) => range.contains_key(key),
+            Command::BatchPut { pairs } => pairs.iter().any(|pair| range.contains_key(&pair.key)),
+            Command::BatchDelete { keys } => keys.iter().any(|key| range.contains_key(key)),
+            Command::DeleteRange { range: deleted } => range.overlaps(deleted),
+            Command::Txn(command) => {
+                matches!(&**command, TxnCommand::DeleteRange(deleted) if range.overlaps(deleted))
+                    || (command.locking_ts().is_some() && command.keys().any(|key| range.contains_key(key)))
+            }
+            Command::Placement(_)
+            | Command::RemoveExpired { .. }
+            | Command::Fence { .. }
+            | Command::Feeds(_) => false,
         }
     }
 
@@ -246,6 +273,22 @@ impl From<TxnQuery> for Query {
 }
 
 impl Query {
+    /// Returns whether the query asks for values in a range. A scan counts with all of its range, whatever its limit.
+    #[must_use]
+    pub fn reads_values_in(&self, range: &KeyRange) -> bool {
+        match self {
+            Query::Get { key } | Query::KeyTtl { key } => range.contains_key(key),
+            Query::BatchGet { keys } => keys.iter().any(|key| range.contains_key(key)),
+            Query::Scan(scan) => range.overlaps(&scan.range),
+            Query::BatchScan { scans } => scans.iter().any(|scan| range.overlaps(&scan.range)),
+            Query::Checksum { ranges } | Query::DecodedChecksum { ranges } => {
+                ranges.iter().any(|own| range.overlaps(own))
+            }
+            Query::Txn(query) => query.reads_values_in(range),
+            Query::PlacementRows { .. } => false,
+        }
+    }
+
     /// Returns the key at which the query begins.
     #[must_use]
     pub fn first_key(&self) -> Option<&Bytes> {

@@ -43,7 +43,8 @@ mod version;
 
 pub use access::{AccessRole, Rights};
 pub use backup::{
-    CutReport, CutStep, LastBackup, LogEnd, OpenRestore, Page, PinRead, PinnedPeer, Restores, StoredPair,
+    CutReport, CutStep, LastBackup, LogEnd, OpenRestore, Page, PinRead, PinnedPeer, RestoreStage, Restores,
+    StoredPair,
 };
 pub use balancing::{Balance, Balancing};
 pub use chain::Chain;

@@ -50,9 +50,12 @@ impl Command {
             Command::BatchPut { pairs } => pairs.iter().map(of_pair).sum(),
             Command::Delete { key } => of_key(key),
             Command::BatchDelete { keys } => keys.iter().map(|key| of_key(key)).sum(),
-            Command::DeleteRange { range }
-            | Command::RemoveExpired { range, .. }
-            | Command::Fence { range, .. } => of_range(range) + PAIR_OVERHEAD_BYTES,
+            Command::DeleteRange { range } | Command::RemoveExpired { range, .. } => {
+                of_range(range) + PAIR_OVERHEAD_BYTES
+            }
+            Command::Fence { range, closed, .. } => {
+                of_range(range) + closed.as_deref().map_or(0, of_range) + PAIR_OVERHEAD_BYTES
+            }
             Command::CompareAndSwap(CompareAndSwap { key, expected, replacement, .. }) => {
                 of_key(key) + expected.iter().chain(replacement).map(Bytes::len).sum::<usize>()
             }

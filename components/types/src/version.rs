@@ -47,6 +47,8 @@ pub enum Feature {
     RestoreOwners,
     /// The safe point that a restore raises in the regions whose versions it deletes.
     RestoreSafePoints,
+    /// The range that a fence closes to clients, the stage in the record of a restore, and safe points of restored ranges.
+    ClosedRanges,
     /// Encrypted objects in a repository of backups.
     EncryptedBackups,
     /// Requests for locks that exceed the limit of a command by the primary in each lock.
@@ -144,6 +146,7 @@ impl Feature {
             | Feature::WorkingRoom
             | Feature::RangeRequests
             | Feature::Probes => ClusterVersion(3),
+            Feature::ClosedRanges => ClusterVersion(5),
             Feature::EntryRefusals
             | Feature::ServiceRelease
             | Feature::CorruptBackups

@@ -1,8 +1,15 @@
 //! The steps of a cut, and placement's records of backups and restores.
 
-use types::{CutReport, LastBackup, LogEnd, OpenRestore, Page, PinRead, PinnedPeer, Restores, StoredPair};
+use types::{
+    CutReport, LastBackup, LogEnd, OpenRestore, Page, PinRead, PinnedPeer, RestoreStage, Restores, StoredPair,
+};
 
+use super::Result;
 use crate::{admin, placement};
+
+enums! {
+    RestoreStage => placement::RestoreStage { Writing as Writing, Complete as Complete, Abandoned as Abandoned }
+}
 
 messages! {
     CutReport => admin::CutReport { wall as wall_millis, lagging_count, has_pin, log_ends, peers }
@@ -12,6 +19,6 @@ messages! {
     Page => admin::Page { pairs, next_key }
     StoredPair => admin::StoredPair { key, value, expires as expires_at_millis }
     LastBackup => placement::LastBackup { id, taken_at as taken_at_millis, corrupt_count }
-    OpenRestore => placement::OpenRestore { backup_id, origin, range, owner }
+    OpenRestore => placement::OpenRestore { backup_id, origin, range, owner, stage }
     Restores => placement::Restores { open, revision }
 }

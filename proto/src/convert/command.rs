@@ -125,9 +125,11 @@ impl From<Command> for wire::request::Command {
             Command::DeleteRange { range } => Wire::DeleteRange(range.into()),
             Command::CompareAndSwap(swap) => Wire::CompareAndSwap(swap.into()),
             Command::Txn(command) => Wire::Txn(Box::new((*command).into())),
-            Command::Fence { range, least_owner } => {
-                Wire::Fence(wire::Fence { range: Some(range.into()), least_owner })
-            }
+            Command::Fence { range, least_owner, closed } => Wire::Fence(wire::Fence {
+                range: Some(range.into()),
+                least_owner,
+                closed: closed.map(|it| (*it).into()),
+            }),
             Command::Feeds(feeds) => Wire::Feeds(feeds.into()),
             Command::Placement(txn) => Wire::Placement(txn.into()),
             Command::RemoveExpired { range, expired_by } => Wire::RemoveExpired(wire::RemoveExpired {
@@ -153,9 +155,11 @@ impl TryFrom<wire::request::Command> for Command {
             Wire::DeleteRange(range) => Command::DeleteRange { range: range.into() },
             Wire::CompareAndSwap(swap) => Command::CompareAndSwap(swap.into()),
             Wire::Txn(command) => TxnCommand::try_from(*command)?.into(),
-            Wire::Fence(wire::Fence { range, least_owner }) => {
-                Command::Fence { range: required(range, "Fence", "range")?.into(), least_owner }
-            }
+            Wire::Fence(wire::Fence { range, least_owner, closed }) => Command::Fence {
+                range: required(range, "Fence", "range")?.into(),
+                least_owner,
+                closed: closed.map(|it| Box::new(it.into())),
+            },
             Wire::Feeds(feeds) => Command::Feeds(feeds.try_into()?),
             Wire::Placement(txn) => Command::Placement(txn.try_into()?),
             Wire::RemoveExpired(removal) => Command::RemoveExpired {
@@ -239,7 +243,12 @@ mod tests {
             Command::BatchDelete { keys: vec!["d".into(), Bytes::new()] },
             Command::DeleteRange { range: KeyRange::new("a", "") },
             Command::RemoveExpired { range: KeyRange::new("a", "b"), expired_by: WallTime(7) },
-            Command::Fence { range: KeyRange::new("a", "b"), least_owner: 8 },
+            Command::Fence { range: KeyRange::new("a", "b"), least_owner: 8, closed: None },
+            Command::Fence {
+                range: KeyRange::new("a", "b"),
+                least_owner: 8,
+                closed: Some(Box::new(KeyRange::ALL)),
+            },
             Command::Feeds(types::feed::Feeds { revision: 9, list: vec![types::feed::Feed::default()] }),
             // The conversion must not confuse an empty value with a missing one.
             swap(None, Some("")),

@@ -280,6 +280,7 @@ mod tests {
     fn open_restore() -> types::OpenRestore {
         types::OpenRestore {
             owner: 7,
+            stage: types::RestoreStage::Abandoned,
             backup_id: "b".to_owned(),
             origin: "7".to_owned(),
             range: types::KeyRange::new("c", "d"),

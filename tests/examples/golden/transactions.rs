@@ -160,6 +160,7 @@ async fn leave_restore(cluster: &Cluster, client: &Client, prefix: &str) -> Resu
         cluster_id: client.cluster_id().0,
         range: Some(open.range.clone().into()),
         least_owner: open.owner,
+        closed: Some(open.range.clone().into()),
     };
     let begin = ChangeSettings {
         begun_restore: Some(open.into()),

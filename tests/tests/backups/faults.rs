@@ -51,7 +51,10 @@ async fn a_killed_restore_shows_in_the_status_and_resumes_without_a_store() -> R
     let restore = format!("backup restore {repository} --yes");
     let mut killed = spawn(&restore, &cluster_variable(&target))?;
     eventually("a part of the keys", TIMEOUT, async || {
-        ensure!(sum(&target).await?.total_pairs >= KEY_COUNT / 2);
+        // The range refuses clients, so only the estimates of the stores show its keys.
+        let listed = target.json("region list", 0).await?;
+        let regions = listed["regions"].as_array().context("a list")?;
+        ensure!(regions.iter().filter_map(|it| it["key_count"].as_u64()).sum::<u64>() >= KEY_COUNT / 2);
         ensure!(target.sheaf("status", 0).await?.output.contains("INCOMPLETE"));
         Ok(())
     })

@@ -45,6 +45,11 @@ async fn an_open_restore_keeps_its_backup_and_a_former_owner_writes_nothing() ->
                 "{refused:?}"
             );
         }
+        for refused in [client.get("user/a").await.map(drop), client.put("user/b", "lost").await.map(drop)] {
+            ensure!(format!("{refused:?}").contains("a restore of these keys has not ended"), "{refused:?}");
+        }
+        client.put("other/a", "served").await?;
+        assert_eq!(client.get("other/a").await?, Some("served".into()));
         cluster.sheaf("key export --prefix other/", 0).await?;
         let file = cluster.folder().join("keys.csv");
         fs::write(&file, "key,value\nuser/1,new\n")?;

@@ -2,6 +2,7 @@
 
 use std::cell::Cell;
 
+use bytes::Bytes;
 use types::{KeyRange, StoredPair, WallTime, feed::Edit};
 
 use super::{
@@ -73,10 +74,15 @@ impl<O: Objects, C: Stores + Target> Restore<'_, O, C> {
     }
 
     pub(super) async fn check_empty(&self) -> Result<()> {
+        let found = self.first_key().await?;
+        unless_changed(self.cluster, &self.seen, found.map_or(Ok(()), |key| Err(Error::NotEmpty(key)))).await
+    }
+
+    pub(super) async fn first_key(&self) -> Result<Option<Bytes>> {
         let reader = Reader::of_restore(self.cluster, self.options.range.clone());
         let found = reader.first_key().await;
         reader.close().await;
-        unless_changed(self.cluster, &self.seen, found?.map_or(Ok(()), |key| Err(Error::NotEmpty(key)))).await
+        found
     }
 
     /// Returns the keys that would be deleted, and whether there may be more.

@@ -6,18 +6,33 @@ use std::{
 };
 
 use futures::future::{select, select_all};
-use types::{OpenRestore, RangeSet, StoreId};
+use types::{KeyRange, OpenRestore, RangeSet, StoreId};
 
 use crate::{
     Error, Result, Stores, Target,
     limits::{FENCE_PAUSE, FENCE_TIMEOUT},
 };
 
-/// Lets every region of a restore refuse the writes of owners below `least_owner`.
-pub(super) async fn fence(
+/// Lets every region of a restore refuse the writes of owners below `least_owner`, and those of clients with their reads.
+pub(super) async fn close(
     cluster: &(impl Stores + Target),
     open: &OpenRestore,
     least_owner: u64,
+) -> Result<()> {
+    fence(cluster, open, least_owner, cluster.closes_ranges().then_some(&open.range)).await
+}
+
+/// Lets every region of a restore refuse the writes of all its owners, and serve clients. The fence lies above those with which
+/// former owners close the range, and not above that of the next restore.
+pub(super) async fn reopen(cluster: &(impl Stores + Target), open: &OpenRestore) -> Result<()> {
+    fence(cluster, open, open.owner + 1, None).await
+}
+
+async fn fence(
+    cluster: &(impl Stores + Target),
+    open: &OpenRestore,
+    least_owner: u64,
+    closed: Option<&KeyRange>,
 ) -> Result<()> {
     if open.owner == 0 {
         return Ok(());
@@ -27,7 +42,7 @@ pub(super) async fn fence(
     // Each store is asked at its own pace, so that a silent one delays nothing.
     let call = async |store_id: StoreId| {
         while let Some(range) = rest() {
-            match cluster.fence(store_id, &range, least_owner).await {
+            match cluster.fence(store_id, &range, least_owner, closed).await {
                 Ok(parts) => fenced.borrow_mut().extend(parts),
                 Err(error) => cause.set(Some(Box::new(error))),
             }

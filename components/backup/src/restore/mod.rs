@@ -6,10 +6,12 @@
 //! | [`Restore::claim`] | no pruning takes the backup |
 //! | [`Restore::roll`] | the manifest has the keys of the chosen time, if there is one |
 //! | [`Restore::facts`] | the operator knows which keys go and come. If any go, every chunk is sound |
-//! | [`Restore::run`] | becomes the owner, unless the record has changed. Fences, writes, fences, compares, and ends |
+//! | [`Restore::run`] | becomes the owner, unless the record has changed. Closes the range, writes, fences, compares, and ends |
 //!
 //! - **R1** No key is deleted before the chunks were read, and every region of the range has taken a write.
 //! - **R2** A restore ends only after every region of its range refuses the writes of all its owners.
+//! - **R3** The range refuses clients from before the first write. It lets them in only after the record has left the stage
+//!   `Writing`, and before the record goes. So no repetition deletes a client's write, and no range stays closed without a record.
 
 pub(crate) mod copy;
 pub(crate) mod facts;
@@ -17,9 +19,9 @@ mod fence;
 
 use std::cell::Cell;
 
-use types::{KeyRange, OpenRestore, Restores, txn::Timestamp};
+use types::{KeyRange, OpenRestore, RestoreStage, Restores, txn::Timestamp};
 
-use self::{copy::Transfer, fence::fence};
+use self::copy::Transfer;
 use crate::{
     BackupId, Error, Facts, Listing, Manifest, Objects, Progress, Repository, Restored, Result, Stores,
     Target,
@@ -94,7 +96,8 @@ impl<O: Objects> Repository<O> {
             None => None,
         };
         let is_own = |open: &OpenRestore| {
-            manifest.as_ref().is_some_and(|it| *open == record_of(it, &options, open.owner))
+            let own = |it| OpenRestore { stage: open.stage, ..record_of(it, &options, open.owner) };
+            open.stage != RestoreStage::Abandoned && manifest.as_ref().is_some_and(|it| *open == own(it))
         };
         if let Some(other) = seen.open.clone().filter(|open| !is_own(open)) {
             return Err(Error::RestoreOpen(other));
@@ -123,6 +126,17 @@ impl<O: Objects, C: Stores + Target> Restore<'_, O, C> {
     /// Returns whether another command has begun this restore.
     pub fn is_resumed(&self) -> bool {
         self.options.is_resumed || self.seen.open.is_some()
+    }
+
+    /// Returns whether another command has written and compared the range, so that only [`Restore::finish`] is left.
+    pub fn is_complete(&self) -> bool {
+        self.seen.open.as_ref().is_some_and(|open| open.stage == RestoreStage::Complete)
+    }
+
+    /// Ends a restore that is complete. It writes no key.
+    pub async fn finish(&self) -> Result<()> {
+        assert!(self.is_complete(), "an incomplete restore is run or abandoned");
+        self.end(&self.seen).await
     }
 
     /// Keeps every pruning from the backup. The inner error says that the repository takes no write, which stops no restore.
@@ -175,6 +189,9 @@ impl<O: Objects, C: Stores + Target> Restore<'_, O, C> {
 
     /// Writes the range, and checks that the cluster then has exactly the backup's pairs.
     pub async fn run(&self, facts: &Facts, progress: &Progress) -> Result<Restored> {
+        if self.is_complete() {
+            return self.finish().await.map(|()| Restored::default());
+        }
         assert!(self.roll.is_none(), "a backup is rolled before it is restored");
         let was_empty = !self.is_resumed() && facts.going.key_count == 0;
         if was_empty {
@@ -183,53 +200,80 @@ impl<O: Objects, C: Stores + Target> Restore<'_, O, C> {
         }
         let open = record_of(&self.manifest, &self.options, self.cluster.draw_owner().await?);
         self.keeps_claim.set(true);
-        let restored = self.run_as(&open, progress).await;
+        let restored = self.run_as(&open, was_empty, progress).await;
         // No repetition mends damage, and no key was deleted for this backup.
-        self.keeps_claim.set(!(was_empty && matches!(restored, Err(Error::Damaged { .. }))));
+        self.keeps_claim
+            .set(!(was_empty && matches!(restored, Err(Error::Damaged { .. } | Error::NotEmpty(_)))));
         restored
     }
 
-    async fn run_as(&self, open: &OpenRestore, progress: &Progress) -> Result<Restored> {
-        let copy = Transfer::new(self, open, progress);
+    async fn run_as(&self, open: &OpenRestore, was_empty: bool, progress: &Progress) -> Result<Restored> {
+        let (cluster, copy) = (self.cluster, Transfer::new(self, open, progress));
+        let own = take_over(cluster, &self.seen, open).await?;
         let work = async {
+            fence::close(cluster, open, open.owner).await?;
+            // Clients could write until now.
+            if was_empty && let Some(key) = self.first_key().await? {
+                return Err(Error::NotEmpty(key));
+            }
             copy.write().await?;
             // A late repetition of one of the command's own writes must not follow the comparison.
-            fence(self.cluster, open, open.owner + 1).await?;
+            fence::close(cluster, open, open.owner + 1).await?;
             copy.compare().await
         };
-        let owned = own(self.cluster, &self.seen, open, Box::pin(work)).await;
+        let restored = unless_changed(cluster, &own, Box::pin(work).await).await;
         copy.close().await;
-        let (restored, ended) = owned?;
+        if restored.is_ok() {
+            Box::pin(self.end(&own)).await?;
+        } else if matches!(restored, Err(Error::NotEmpty(_))) {
+            Box::pin(abandon(cluster, &own)).await?;
+        }
+        restored
+    }
+
+    async fn end(&self, seen: &Restores) -> Result<()> {
+        let ended = end(self.cluster, seen, RestoreStage::Complete).await?;
         // Without owners the revision stands still. The next backup also releases the claims.
         drop(self.repository.release_claims(self.options.cluster_id, ended.revision.max(1)).await);
         self.drop_rolled().await;
-        Ok(restored)
+        Ok(())
     }
 }
 
 /// Ends the restore that is open in `seen`, and leaves its range as it is. No write of it takes effect afterwards.
 pub async fn abandon(cluster: &(impl Stores + Target), seen: &Restores) -> Result<()> {
-    let Some(open) = seen.open.clone() else {
-        // A command that still verifies its backup must not begin afterwards.
-        return unless_changed(cluster, seen, cluster.record(seen, None).await).await.map(drop);
-    };
-    let open = OpenRestore { owner: cluster.draw_owner().await?, ..open };
-    own(cluster, seen, &open, async { Ok(()) }).await.map(drop)
+    if seen.open.is_some() {
+        return end(cluster, seen, RestoreStage::Abandoned).await.map(drop);
+    }
+    // A recovery may take a region back to a time when it was closed. This owner must precede those of all later restores.
+    let owner = if cluster.closes_ranges() { cluster.draw_owner().await? } else { 0 };
+    if cluster.restores().await? != *seen {
+        return Err(Error::RestoreChanged);
+    }
+    // A command that still verifies its backup must not begin afterwards.
+    unless_changed(cluster, seen, cluster.record(seen, None).await).await?;
+    fence::reopen(cluster, &OpenRestore { range: KeyRange::ALL, owner, ..OpenRestore::default() }).await
 }
 
-/// Becomes the owner of a restore, fences its former owners, works, and ends it. Returns the record after that.
-async fn own<T>(
+/// Becomes the last owner of the open restore, lets clients in, and removes the record. Returns the record after that.
+async fn end(cluster: &(impl Stores + Target), seen: &Restores, stage: RestoreStage) -> Result<Restores> {
+    let open = seen.open.clone().expect("the caller has seen an open restore");
+    let stage = if cluster.closes_ranges() { stage } else { open.stage };
+    let open = OpenRestore { owner: cluster.draw_owner().await?, stage, ..open };
+    let own = take_over(cluster, seen, &open).await?;
+    let ended = async {
+        fence::reopen(cluster, &open).await?;
+        cluster.record(&own, None).await
+    };
+    unless_changed(cluster, &own, ended.await).await
+}
+
+async fn take_over(
     cluster: &(impl Stores + Target),
     seen: &Restores,
     open: &OpenRestore,
-    work: impl Future<Output = Result<T>>,
-) -> Result<(T, Restores)> {
-    let own = unless_changed(cluster, seen, cluster.record(seen, Some(open.clone())).await).await?;
-    let ended = async {
-        fence(cluster, open, open.owner).await?;
-        Ok((work.await?, cluster.record(&own, None).await?))
-    };
-    unless_changed(cluster, &own, ended.await).await
+) -> Result<Restores> {
+    unless_changed(cluster, seen, cluster.record(seen, Some(open.clone())).await).await
 }
 
 /// Names another command as the cause of a failure, if it has changed the record.
@@ -256,5 +300,6 @@ fn record_of(manifest: &Manifest, options: &RestoreOptions, owner: u64) -> OpenR
         origin: manifest.origin.cluster_id.clone(),
         range: options.range.clone(),
         owner,
+        stage: RestoreStage::Writing,
     }
 }

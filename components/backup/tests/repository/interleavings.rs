@@ -175,6 +175,11 @@ impl World {
             may_write || before == *self.cluster.pairs.borrow(),
             "a command has written after the end of a restore",
         )?;
+        let is_closed = self.cluster.is_closed.get();
+        if self.fault != Fault::NoFence {
+            ensure(is_closed || before == *self.cluster.pairs.borrow(), "a restore writes beside clients")?;
+            ensure(self.is_open() || !is_closed, "a range is closed without a record")?;
+        }
         if revision < self.cluster.restores.borrow().revision && !self.is_open() {
             self.ended_count.update(|count| count + 1);
             write(&self.cluster, 0..1, 8, 9);
@@ -207,7 +212,11 @@ impl World {
     /// Runs the daily pruning, and repeats an open restore.
     fn finish(&self) -> Checked {
         block_on(self.run(Verb::PruneUnfinished))?;
-        if self.is_open() {
+        let seen = self.cluster.restores.borrow().clone();
+        if seen.open.as_ref().is_some_and(|open| open.stage == types::RestoreStage::Abandoned) {
+            block_on(backup::abandon(&self.cluster, &seen))
+                .map_err(|error| format!("abandon cannot end: {error}"))?;
+        } else if self.is_open() {
             block_on(restore_with(&Repository::new(self.objects.clone()), &self.cluster, replacing(None)))
                 .map_err(|error| format!("the open restore cannot end: {error}"))?;
             ensure(

@@ -177,13 +177,66 @@ fn a_backup_resumes_after_a_kill_at_any_step_with_or_without_its_pin() -> Result
 }
 
 #[test]
+fn a_write_that_a_client_gets_in_after_a_kill_at_any_step_outlives_the_repetition() -> Result<()> {
+    let (objects, cluster) = (MemObjects::default(), MemCluster::default());
+    write(&cluster, 0..3, 8, 1);
+    block_on(create(objects.clone(), &cluster))?;
+    let mut served_count = 0;
+    for poll_count in 1.. {
+        let target = MemCluster::default();
+        write(&target, 0..5, 8, 2);
+        let before = target.pairs.borrow().clone();
+        if run_for(poll_count, restore(&objects, &target, KeyRange::ALL, true)).is_some() {
+            break;
+        }
+        let is_open = target.restores.borrow().open.is_some();
+        assert!(is_open || !target.is_closed.get(), "a closed range has a record");
+        if is_open && !target.is_closed.get() && *target.pairs.borrow() != before {
+            assert!(target.pairs == cluster.pairs, "clients see no partial state");
+            write(&target, 0..4, 8, 3);
+            let acknowledged = target.pairs.borrow().clone();
+            block_on(restore(&objects, &target, KeyRange::ALL, true))?;
+            assert!(*target.pairs.borrow() == acknowledged && target.restores.borrow().open.is_none());
+            served_count += 1;
+        }
+    }
+    assert!(served_count > 0);
+    Ok(())
+}
+
+#[test]
+fn a_key_that_comes_just_before_the_range_closes_is_not_overwritten() -> Result<()> {
+    let (objects, cluster, target) = (MemObjects::default(), filled(), MemCluster::default());
+    block_on(create(objects.clone(), &cluster))?;
+    let mut running = Box::pin(restore(&objects, &target, KeyRange::ALL, false));
+    while target.restores.borrow().open.is_none() {
+        assert!(running.as_mut().now_or_never().is_none());
+    }
+    write(&target, 0..1, 8, 2);
+    let acknowledged = target.pairs.borrow().clone();
+    assert!(matches!(block_on(running), Err(Error::NotEmpty(_))));
+    assert!(*target.pairs.borrow() == acknowledged && target.restores.borrow().open.is_none());
+    assert!(!target.is_closed.get());
+    Ok(())
+}
+
+#[test]
+fn abandon_opens_a_closed_range_that_has_no_record() -> Result<()> {
+    let cluster = MemCluster::default();
+    cluster.is_closed.set(true);
+    block_on(backup::abandon(&cluster, &types::Restores::default()))?;
+    assert!(!cluster.is_closed.get());
+    Ok(())
+}
+
+#[test]
 fn a_restore_resumes_after_a_kill_at_any_step_and_writes_no_pair_twice() -> Result<()> {
     let (objects, cluster) = (MemObjects::default(), filled());
     block_on(create(objects.clone(), &cluster))?;
     for poll_count in 1.. {
         let target = MemCluster::default();
         run_for(poll_count, restore(&objects, &target, KeyRange::ALL, false));
-        if target.restores.borrow().revision == 2 {
+        if target.restores.borrow().revision == 3 {
             assert!(poll_count > 5);
             break;
         }

@@ -70,7 +70,7 @@ pub(super) fn of(error: Error, key_mode: KeyMode) -> Failure {
         }
         Error::NotFenced { ref key, .. } => Failure::new(
             Code::Unavailable,
-            format!("the region of key \"{}\" accepts no writes, and the restore stays open", key_text(key)),
+            format!("the region of key \"{}\" accepts no writes, so the command cannot end", key_text(key)),
         )
         .because(&error)
         .hint("look at `sheaf status`, and repeat the command"),

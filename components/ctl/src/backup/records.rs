@@ -3,7 +3,7 @@
 use client::KeyRange;
 use proto::admin::ClusterStatusResponse;
 use serde_json::{Value, json};
-use types::{ClusterSettings, KeyMode, OpenRestore, WallTime, memcomparable};
+use types::{ClusterSettings, KeyMode, OpenRestore, RestoreStage, WallTime, memcomparable};
 
 use crate::{Moment, key_format::KeyFormat, keyspace_args::settings_of, units};
 
@@ -79,11 +79,22 @@ impl Records {
 }
 
 pub(super) fn restore_text(open: &OpenRestore, key_mode: KeyMode) -> String {
-    format!(
-        "The restore of backup {} has not ended, so {} are incomplete.",
-        input::escaped(&open.backup_id),
-        keys_text(&open.range, key_mode)
-    )
+    let (id, keys) = (input::escaped(&open.backup_id), keys_text(&open.range, key_mode));
+    match open.stage {
+        RestoreStage::Writing => {
+            format!("The restore of backup {id} has not ended, so {keys} are incomplete.")
+        }
+        RestoreStage::Complete => {
+            format!(
+                "The restore of backup {id} has written all keys but has not ended, so {keys} may refuse clients."
+            )
+        }
+        RestoreStage::Abandoned => {
+            format!(
+                "`sheaf backup abandon` has not ended the restore of backup {id} yet, so {keys} may refuse clients."
+            )
+        }
+    }
 }
 
 pub(crate) fn keys_text(range: &KeyRange, key_mode: KeyMode) -> String {

@@ -6,7 +6,7 @@ use backup::{
     BackupId, Error, Facts, Manifest, Progress, Repository, RestoreOptions, Restored, Stores, Tally, Window,
 };
 use tokio::time::timeout;
-use types::{Feature, KeyMode, KeyRange, Keyspace, WallTime, memcomparable, txn::Timestamp};
+use types::{Feature, KeyMode, KeyRange, Keyspace, RestoreStage, WallTime, memcomparable, txn::Timestamp};
 
 use super::{
     failure::warn_of_disputes,
@@ -84,6 +84,9 @@ pub(super) async fn run(args: Args) -> Result<Code> {
     if args.id.is_none() && !matches!(args.at, Some(At::Time(_))) {
         warn_of_later_changes(&repository, &restore).await?;
     }
+    if restore.is_complete() {
+        return Box::pin(finish(&args.changing, &cluster, &restore)).await;
+    }
     let code = warn_of_disputes("the backup", &restore.manifest.disputed_regions(&range));
     let done = Box::pin(carry_out(&args, &cluster, &mut restore)).await;
     if done.is_err() && args.changing.can_be_agreed() {
@@ -92,14 +95,24 @@ pub(super) async fn run(args: Args) -> Result<Code> {
     done.map(|()| code)
 }
 
+/// Ends a restore whose command was interrupted while it let clients in. Their writes since then must stay.
+async fn finish(changing: &Changing, cluster: &Cluster, restore: &Restore<'_>) -> Result<Code> {
+    let id = restore.manifest.id;
+    if changing.is_agreed(&format!("The restore of backup {id} has written all keys. This only ends it"))? {
+        restore.finish().await.map_err(|error| cluster.failure(error))?;
+        print_line(&format!("The restore of backup {id} has ended. This run has written no key."));
+    }
+    Ok(Code::Done)
+}
+
 pub(super) async fn abandon(changing: Changing) -> Result<Code> {
     let cluster = Cluster::connect(&changing.endpoints).await?;
     let seen = cluster.restores().await?;
     let consequences = seen.open.as_ref().map_or_else(
-        || "No restore is open, so there is nothing to abandon".to_owned(),
+        || "No restore is open, so there is nothing to abandon. Regions that a recovery has left closed serve clients again".to_owned(),
         |open| {
             format!(
-                "{} They stay incomplete, and `sheaf status` stops reporting it",
+                "{} Clients get them as they are, and `sheaf status` stops reporting it",
                 restore_text(open, cluster.settings.key_mode)
             )
         },
@@ -184,6 +197,7 @@ async fn prepare<'a>(
         Err(Error::NoBackup(id)) => return Err(args.place.no_backup(id)),
         Err(Error::RestoreOpen(other)) => {
             let hint = match other.backup_id.contains('@') {
+                _ if other.stage == RestoreStage::Abandoned => "repeat `sheaf backup abandon`",
                 true => {
                     "to continue it, repeat its command without --at and --id. To end it: sheaf backup abandon"
                 }
@@ -371,7 +385,10 @@ fn consequences(
             "End the earlier command first: stores refuse its writes only from cluster version 3 on."
                 .to_owned()
         }),
-        Some("No client may write to the range until the end".to_owned()),
+        Some(match settings.cluster_version.has(Feature::ClosedRanges) {
+            true => "The range refuses clients until the end".to_owned(),
+            false => "Stop the clients of the range: stores refuse them only from cluster version 5 on".to_owned(),
+        }),
     ];
     lines.into_iter().flatten().collect::<Vec<_>>().join("\n")
 }

@@ -390,16 +390,22 @@ impl Target for Cluster {
         Ok(Restores { open, revision: seen.revision + u64::from(has_owner) })
     }
 
+    fn closes_ranges(&self) -> bool {
+        self.version.get().has(Feature::ClosedRanges)
+    }
+
     async fn fence(
         &self,
         store_id: StoreId,
         range: &KeyRange,
         least_owner: u64,
+        closed: Option<&KeyRange>,
     ) -> backup::Result<Vec<KeyRange>> {
         let request = FenceRequest {
             cluster_id: self.settings.cluster_id.0,
             range: Some(range.clone().into()),
             least_owner,
+            closed: closed.cloned().map(Into::into),
         };
         let report: admin::FenceReport =
             Box::pin(self.call(store_id, async |mut store| store.fence(request.clone()).await)).await?;

@@ -57,6 +57,7 @@ mod tests {
         let engine = engine_with([(&b"uk"[..], &b"\xff"[..])]);
         let swap = CompareAndSwap { key: "k".into(), expected: None, replacement: None, ttl_seconds: 0 };
         let scope = Scope {
+            closed: None,
             min_commit_ts: types::txn::Timestamp::ZERO,
             region_id: RegionId(2),
             range: &KeyRange::ALL,

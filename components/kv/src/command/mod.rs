@@ -21,7 +21,7 @@ use types::{
     txn::{Timestamp, TxnCommand},
 };
 
-use crate::{RegionTime, Result, Round, txn, value::Expiry};
+use crate::{Error, RegionTime, Result, Round, txn, value::Expiry};
 
 pub use crate::limits::{COMMAND_BYTES_MAX as SIZE_BYTES_MAX, KEY_BYTES_MAX};
 pub use bounds::Bounds;
@@ -42,6 +42,8 @@ pub struct Scope<'a> {
     pub version: ClusterVersion,
     /// The least commit timestamp that the region may choose in the command's entry. Zero: it may choose none.
     pub min_commit_ts: Timestamp,
+    /// The keys that an open restore refuses to the command's sender.
+    pub closed: Option<&'a KeyRange>,
 }
 
 impl Scope<'_> {
@@ -86,6 +88,10 @@ pub fn apply(
 ) -> Result<Outcome> {
     with_handler(command, |handler| {
         handler.bounds().check_within(scope.region_id, scope.range)?;
+        // Here, and not before the sessions: a repeated write that has taken effect still gets its answer.
+        if scope.closed.is_some_and(|closed| command.begins_change_in(closed)) {
+            return Err(Error::Closed);
+        }
         handler.apply(scope, engine, round)
     })
 }
@@ -132,7 +138,9 @@ fn with_handler<'a, T>(command: &'a Command, visit: impl FnOnce(&dyn Handler<'a>
         Command::BatchDelete { keys } => visit(&batch_delete::BatchDelete(keys)),
         Command::DeleteRange { range } => visit(&delete_range::DeleteRange(range)),
         Command::CompareAndSwap(swap) => visit(&compare_and_swap::Swap(swap)),
-        Command::Fence { range, least_owner } => visit(&fence::Fence { range, least_owner: *least_owner }),
+        Command::Fence { range, least_owner, closed } => {
+            visit(&fence::Raise { range, least_owner: *least_owner, closed: closed.as_deref() })
+        }
         Command::Feeds(_) => visit(&feeds::Feeds),
         Command::Txn(command) => visit(&txn::Step(command)),
         Command::Placement(txn) => visit(&placement::Transaction(txn)),

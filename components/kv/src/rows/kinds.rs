@@ -72,7 +72,7 @@ const SESSION: RowKind = RowKind {
     is_live: |_, _, _| Ok(true),
 };
 
-/// The least owner whose restore may write to a region.
+/// The least owner whose restore may write to a region, and the range that is closed to clients.
 const FENCE: RowKind = RowKind {
     range: |region_id, _| {
         (region_id != RegionId::PLACEMENT).then(|| keys::single_range(keys::fence_key(region_id)))

@@ -29,6 +29,7 @@ fn client_id(began: u64) -> u64 {
 fn scope(clock: u64) -> Scope<'static> {
     static RANGE: KeyRange = KeyRange::ALL;
     Scope {
+        closed: None,
         min_commit_ts: types::txn::Timestamp::ZERO,
         region_id: REGION_ID,
         range: &RANGE,

@@ -40,6 +40,7 @@ fn run(seed: u64) {
         clock += random.below(900);
         let range = any_range(&mut random);
         let scope = Scope {
+            closed: None,
             min_commit_ts: types::txn::Timestamp::ZERO,
             region_id: REGION_ID,
             range: &range,

@@ -136,6 +136,7 @@ impl Machine {
 
     fn apply(&mut self, command: &Command, stamp: Option<SessionStamp>) -> String {
         let scope = Scope {
+            closed: None,
             min_commit_ts: self.min_commit_ts,
             region_id: self.region_id,
             range: &self.range,

@@ -28,6 +28,7 @@ impl Region {
     fn apply(&self, lines: &[String]) -> Round {
         let (mut round, time) = (Round::new(), RegionTime::new(WallTime(0), WallTime(0)));
         let scope = Scope {
+            closed: None,
             region_id: RegionId(2),
             range: &KeyRange::ALL,
             term: Term(1),

@@ -14,7 +14,10 @@
 
 use bytes::{Buf, BufMut, Bytes};
 use engine::KvSnapshot;
-use types::txn::{Lock, LockKind, Timestamp};
+use types::{
+    KeyRange,
+    txn::{Lock, LockKind, Timestamp},
+};
 
 use crate::{keys::TxnRow, value::Malformed};
 
@@ -261,6 +264,22 @@ impl StatusRecord {
 /// Parses a region's safe point or archive point. Without the row it is zero.
 pub fn decode_safe_point(row: Option<Bytes>) -> Result<Timestamp, Malformed> {
     row.map_or(Ok(Timestamp::ZERO), |mut bytes| take_timestamps(&mut bytes).map(|[ts]| ts))
+}
+
+/// Appends each bound of a range behind its length in four bytes.
+pub(crate) fn put_range(range: &KeyRange, row: &mut Vec<u8>) {
+    for key in [&range.start_key, &range.end_key] {
+        row.extend(u32::try_from(key.len()).expect("a command is smaller than 4 GiB").to_be_bytes());
+        row.extend_from_slice(key);
+    }
+}
+
+pub(crate) fn take_range(row: &mut Bytes) -> Result<KeyRange, Malformed> {
+    let mut take_key = || {
+        let len = row.try_get_u32().or(Err(CUT_SHORT))? as usize;
+        if len <= row.len() { Ok(row.split_to(len)) } else { Err(CUT_SHORT) }
+    };
+    Ok(KeyRange { start_key: take_key()?, end_key: take_key()? })
 }
 
 fn take_byte(bytes: &mut Bytes, max: u8) -> Result<u8, Malformed> {

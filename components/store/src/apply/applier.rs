@@ -46,6 +46,8 @@ pub(crate) struct Applier {
     /// `None` until a client's session is needed.
     pub(super) sessions: Option<Box<OpenSessions>>,
     pub(super) journal: Option<Box<Journal>>,
+    /// The region's fence, while that closes a range.
+    pub(super) closing_fence: Option<Arc<fence::Fence>>,
     pub(crate) view: Arc<RegionView>,
     /// True if the descriptor has changed since it was published.
     pub(crate) is_region_changed: bool,
@@ -113,7 +115,9 @@ impl Applier {
             is_halted: false,
             waiting: None,
             journal: None,
+            closing_fence: None,
         };
+        applier.load_fence(|key| engine.get(key))?;
         applier.load_journal(|key| engine.get(key))?;
         Ok(applier)
     }
@@ -244,7 +248,9 @@ impl Applier {
         round.begin_entry();
         let (region, mut capture) = (Arc::clone(&self.region), self.begin_capture(round));
         for request in command.requests {
+            let fence = self.closing_fence.clone();
             let scope = Scope {
+                closed: fence.as_ref().and_then(|fence| fence.closed_to(request.owner)),
                 region_id: self.region_id(),
                 range: &region.range,
                 term,
@@ -295,6 +301,9 @@ impl Applier {
         self.state.size.note(&request.command, scope.time.present, before, round.batch());
         if let (Command::Feeds(feeds), Ok(_)) = (&request.command, &result) {
             self.set_feeds(feeds, engine, round, effects)?;
+        }
+        if matches!(request.command, Command::Fence { .. }) {
+            self.load_fence(|key| round.get(engine, key))?;
         }
         self.to_answer(result, engine, round)
     }

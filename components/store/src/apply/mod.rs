@@ -9,6 +9,7 @@ pub(crate) mod catch_up;
 mod digest;
 mod effects;
 mod expiry;
+mod fence;
 mod journal;
 mod lock_waits;
 mod operations;

@@ -24,6 +24,13 @@ impl Store {
         inside.map(|region| (region.id, region.range.intersection(range))).collect()
     }
 
+    /// Returns whether a restore may have closed keys of a region.
+    #[must_use]
+    pub fn may_be_closed(&self, region_id: RegionId) -> bool {
+        let view = self.inner.views.find(region_id);
+        view.is_none_or(|view| view.may_be_closed(view.read(|state| state.applied.index)))
+    }
+
     /// Returns a proposal, unless the cluster version forbids it. Then it is answered.
     pub(crate) fn admit_for_version(&self, proposal: Proposal) -> Option<Proposal> {
         let Some(error) = self.refusal_for_version(&proposal) else { return Some(proposal) };
@@ -37,6 +44,10 @@ impl Store {
         let has_owner = proposal.request.owner > 0 || matches!(command, Command::Fence { .. });
         let error = if has_owner && !version.has(Feature::RestoreOwners) {
             Error::busy("the store does not yet know of cluster version 3")
+        } else if matches!(command, Command::Fence { closed: Some(_), .. })
+            && !version.has(Feature::ClosedRanges)
+        {
+            Error::busy("the store does not yet know of cluster version 5")
         } else if !version.has(Feature::EmptyKey)
             && matches!(bounds(command), Bounds::Keys { first_key, .. } if first_key.is_empty())
         {

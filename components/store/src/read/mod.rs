@@ -135,6 +135,8 @@ struct Ready {
     view: Arc<RegionView>,
     /// The view's value before the engine snapshot was taken.
     installing_to: Index,
+    /// Likewise.
+    applied: Index,
     time: RegionTime,
 }
 
@@ -283,6 +285,11 @@ impl ReadWorker {
         slice_bytes: &mut usize,
     ) {
         let ConfirmedRead { request: ReadRequest { query, responder, .. }, arrived, .. } = ready.read;
+        if ready.view.may_be_closed(ready.applied)
+            && let Err(error) = kv::command::fence::check_query(&query, &region, &**round.snapshot)
+        {
+            return responder.reply(Err(self.parts.damage.answer(error, &region)));
+        }
         let (time, timeout) = (ready.time, ready.read.request.context.timeout);
         let scope = ReadScope { region_id: region.id, range: &region.range, time };
         let mut budget = Budget::new(SHORT_READ_BYTES.min(*slice_bytes));
@@ -413,10 +420,16 @@ impl ReadWorker {
             if let Some(region) = &state.region {
                 by_store.check(self.ident.store_id, region)?;
             }
-            Ok((state.installing_to, state.time_of_read(Now { wall: by_store.wall, ..now })))
+            Ok((
+                state.installing_to,
+                state.applied.index,
+                state.time_of_read(Now { wall: by_store.wall, ..now }),
+            ))
         });
         match taken {
-            Ok((installing_to, time)) => self.ready.push(Ready { read, view, installing_to, time }),
+            Ok((installing_to, applied, time)) => {
+                self.ready.push(Ready { read, view, installing_to, applied, time })
+            }
             Err(error) => read.request.responder.reply(Err(error)),
         }
     }

@@ -3,7 +3,10 @@
 
 mod time;
 
-use std::sync::Arc;
+use std::sync::{
+    Arc,
+    atomic::{AtomicU64, Ordering},
+};
 
 use dashmap::DashMap;
 use foldhash::fast::FixedState;
@@ -27,6 +30,8 @@ pub(crate) struct Views {
 /// One region's view.
 pub(crate) struct RegionView {
     state: Mutex<ViewState>,
+    /// The index from which on no restore has closed keys of the region. The highest number until the applier knows one.
+    open_since: AtomicU64,
 }
 
 /// The content of a view.
@@ -192,7 +197,17 @@ impl Views {
 
 impl RegionView {
     pub(crate) fn new(state: ViewState) -> Arc<RegionView> {
-        Arc::new(RegionView { state: Mutex::new(state) })
+        Arc::new(RegionView { state: Mutex::new(state), open_since: AtomicU64::new(u64::MAX) })
+    }
+
+    pub(crate) fn set_open_since(&self, index: Option<Index>) {
+        self.open_since.store(index.map_or(u64::MAX, |index| index.0), Ordering::Release);
+    }
+
+    /// Returns whether an engine snapshot may have closed keys of the region. The caller has seen `applied` before it took the
+    /// snapshot, and asks afterwards. So it also notices a restore that has begun or ended in between.
+    pub(crate) fn may_be_closed(&self, applied: Index) -> bool {
+        applied.0 < self.open_since.load(Ordering::Acquire)
     }
 
     /// Reads the state. The closure runs under the lock, so it must be short, and must not call other actors or take

@@ -85,6 +85,16 @@ impl TxnQuery {
         Timestamp::latest([self.ts()])
     }
 
+    /// Returns whether the query asks for values in a range. A scan of locks asks for none.
+    #[must_use]
+    pub fn reads_values_in(&self, range: &KeyRange) -> bool {
+        match self {
+            TxnQuery::Get { keys, .. } => keys.iter().any(|key| range.contains_key(key)),
+            TxnQuery::Scan(scan) => scan.ranges.iter().any(|own| range.overlaps(own)),
+            TxnQuery::Locks(_) => false,
+        }
+    }
+
     /// Returns the ranges of a scan.
     pub fn ranges_mut(&mut self) -> Option<&mut Vec<KeyRange>> {
         match self {

@@ -101,7 +101,7 @@ impl backup_server::Backup for Backup {
     }
 
     async fn fence(&self, request: Request<FenceRequest>) -> Reply<FenceReport> {
-        let (FenceRequest { cluster_id, range, least_owner }, _) =
+        let (FenceRequest { cluster_id, range, least_owner, closed }, _) =
             audited(request, |call| format!("owner {}", call.least_owner));
         let running = self.with_owners()?;
         if cluster_id != running.ident.cluster_id.0 {
@@ -115,20 +115,26 @@ impl backup_server::Backup for Backup {
             )));
         }
         let range = range.ok_or_else(|| Status::invalid_argument("the request has no range"))?.into();
-        let fenced = fence_led(&running.store, &range, least_owner).await;
+        let fenced = fence_led(&running.store, &range, least_owner, closed.map(Into::into)).await;
         Ok(Response::new(FenceReport { ranges: fenced.into_iter().map(Into::into).collect() }))
     }
 }
 
 /// Fences the regions that this store leads, from the first key on, and returns their parts of the range.
-async fn fence_led(store: &Store, range: &KeyRange, least_owner: u64) -> Vec<KeyRange> {
+async fn fence_led(
+    store: &Store,
+    range: &KeyRange,
+    least_owner: u64,
+    closed: Option<KeyRange>,
+) -> Vec<KeyRange> {
     let mut parts = store.led_parts(range);
     parts.sort_by(|(_, left), (_, right)| left.start_key.cmp(&right.start_key));
-    let key_bytes: usize = parts.iter().map(|(_, part)| part.start_key.len() + part.end_key.len()).sum();
+    let ranges = parts.iter().flat_map(|(_, part)| closed.iter().chain([part]));
+    let key_bytes: usize = ranges.map(|range| range.start_key.len() + range.end_key.len()).sum();
     let at_once = (FENCES_BYTES_MAX * parts.len() / key_bytes.max(1)).clamp(1, FENCES_MAX);
     let fences = stream::iter(parts)
         .take_until(sleep(FENCE_REPORT_INTERVAL))
-        .map(|(region_id, part)| fence(store, region_id, part, least_owner));
+        .map(|(region_id, part)| fence(store, region_id, part, least_owner, closed.clone()));
     let (mut fences, mut fenced) = (pin!(fences.buffer_unordered(at_once)), Vec::new());
     while let Ok(Some(part)) = timeout(FENCE_TIMEOUT, fences.next()).await {
         fenced.extend(part);
@@ -137,11 +143,17 @@ async fn fence_led(store: &Store, range: &KeyRange, least_owner: u64) -> Vec<Key
 }
 
 /// Returns the range, if its region has applied the fence.
-async fn fence(store: &Store, region_id: RegionId, range: KeyRange, least_owner: u64) -> Option<KeyRange> {
+async fn fence(
+    store: &Store,
+    region_id: RegionId,
+    range: KeyRange,
+    least_owner: u64,
+    closed: Option<KeyRange>,
+) -> Option<KeyRange> {
     let (sender, answer) = oneshot::channel();
     store.submit(vec![Proposal {
         context: RequestContext { region_id, is_light: true, ..RequestContext::default() },
-        request: Command::Fence { range: range.clone(), least_owner }.into(),
+        request: Command::Fence { range: range.clone(), least_owner, closed: closed.map(Box::new) }.into(),
         responder: Responder::new(move |result| drop(sender.send(result))),
     }]);
     matches!(answer.await, Ok(Ok(_))).then_some(range)

@@ -53,6 +53,7 @@ async fn is_empty(store: &Store, context: RequestContext, range: KeyRange) -> bo
     is_inside
         && can_read(store, context, &range).await
         && spawn_blocking(move || looking.lacks_txn_rows(&looked_at)).await.unwrap_or(false)
+        && !store.may_be_closed(context.region_id)
         && can_read(store, context, &range).await
 }
 

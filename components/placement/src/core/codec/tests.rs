@@ -83,6 +83,7 @@ pub(super) fn settings() -> ClusterSettings {
         restore_revision: 3,
         keyspaces: vec![types::Keyspace { id: 7, name: "shop".to_owned() }],
         restore: Some(Box::new(types::OpenRestore {
+            stage: types::RestoreStage::Complete,
             owner: 7,
             backup_id: "b".to_owned(),
             origin: "7".to_owned(),

@@ -164,6 +164,7 @@ pub(in crate::operation) fn write_effect(
             | kv::Error::TooManyAsked { .. }
             | kv::Error::BelowSafePoint { .. }
             | kv::Error::Fenced
+            | kv::Error::Closed
             | kv::Error::Session(_)
             | kv::Error::Corruption { .. } => codec::damaged(source.region_id, "session", &text),
         }

@@ -2,12 +2,47 @@
 
 use store::RequestContext;
 use types::{
-    ClusterVersion, Command, KeyRange, RegionId, Request,
-    txn::{TxnCommand, TxnOutcome},
+    ClusterVersion, Command, KeyRange, Query, RegionId, Request,
+    txn::{ReadAt, Timestamp, TxnCommand, TxnOutcome, TxnQuery, TxnScan},
 };
 
-use super::{commit, key, known, outcome, prewrite, run};
-use crate::{FIRST, cluster::Cluster};
+use super::{commit, count, get, key, known, lock, locks, outcome, prewrite, run};
+use crate::{FIRST, cluster::Cluster, restores::is_closed};
+
+fn submit(cluster: &mut Cluster, region_id: RegionId, request: Request) {
+    let leader = cluster.leader(region_id).expect("it is led");
+    let pending =
+        cluster.start_request(leader, RequestContext { region_id, ..RequestContext::default() }, request);
+    cluster.finish(pending).expect("it is applied");
+}
+
+fn close(range: &KeyRange, least_owner: u64) -> Request {
+    Command::Fence { range: range.clone(), least_owner, closed: Some(Box::new(range.clone())) }.into()
+}
+
+fn scan(range: KeyRange, ts: u64) -> Query {
+    let at = ReadAt { ts: Timestamp(ts), ..ReadAt::default() };
+    TxnQuery::Scan(TxnScan { at, ranges: vec![range], limit: 9, ..TxnScan::default() }).into()
+}
+
+#[test]
+fn a_closed_range_takes_no_new_lock_and_lets_older_ones_end() {
+    let (mut cluster, range) = (known(Cluster::with_stores(1)), KeyRange::new(key("a"), key("m")));
+    outcome(&mut cluster, TxnCommand::Prewrite(prewrite(20, &["b", "n"])));
+    assert_eq!(count(cluster.read(FIRST, locks(Timestamp::MAX))), 2);
+    submit(&mut cluster, RegionId::FIRST, close(&range, 50));
+    for command in
+        [TxnCommand::Prewrite(prewrite(60, &["o", "c"])), lock(60, 0), TxnCommand::DeleteRange(range)]
+    {
+        assert!(is_closed(run(&mut cluster, command)));
+    }
+    assert!(is_closed(cluster.read(FIRST, get("b", 60))));
+    assert!(is_closed(cluster.read(FIRST, scan(KeyRange::ALL, 60))));
+    assert_eq!(count(cluster.read(FIRST, locks(Timestamp::MAX))), 2, "the lock resolver goes on");
+    assert_eq!(outcome(&mut cluster, commit(&["b", "n"])), TxnOutcome::Done);
+    assert_eq!(count(cluster.read(FIRST, scan(KeyRange::new(key("m"), ""), 60))), 1);
+    assert!(run(&mut cluster, TxnCommand::Prewrite(prewrite(60, &["o"]))).is_ok());
+}
 
 #[test]
 fn only_the_owner_of_a_restore_ends_older_transactions_and_from_version_4_on() {
@@ -15,11 +50,9 @@ fn only_the_owner_of_a_restore_ends_older_transactions_and_from_version_4_on() {
         let mut cluster = known(Cluster::at_version(ClusterVersion(version), 1));
         outcome(&mut cluster, TxnCommand::Prewrite(prewrite(20, &["a"])));
         let range = KeyRange::new(key("m"), "");
-        let fence = Request::from(Command::Fence { range: range.clone(), least_owner: 50 });
+        let fence = Request::from(Command::Fence { range: range.clone(), least_owner: 50, closed: None });
         for request in [fence, Request { owner, ..Request::from(TxnCommand::DeleteRange(range)) }] {
-            let context = RequestContext { region_id: RegionId::FIRST, ..RequestContext::default() };
-            let pending = cluster.start_request(FIRST, context, request);
-            cluster.finish(pending).expect("it is applied");
+            submit(&mut cluster, RegionId::FIRST, request);
         }
         let older = run(&mut cluster, TxnCommand::Prewrite(prewrite(40, &["n"])));
         assert_eq!(older.is_err(), is_ended, "version {version}, owner {owner}: {older:?}");

@@ -135,6 +135,10 @@ fn record_restore(settings: &mut ClusterSettings, request: &ChangeSettings) -> R
     let (mut restores, begun) = (settings.restores(), request.begun_restore.as_deref().cloned());
     let has_owners = settings.cluster_version.has(Feature::RestoreOwners);
     let has_owner = restores.open.iter().chain(&begun).any(|open| open.owner > 0);
+    let has_stage = begun.as_ref().is_some_and(|open| open.stage != types::RestoreStage::Writing);
+    if has_stage && !settings.cluster_version.has(Feature::ClosedRanges) {
+        return refused("this needs cluster version 5: run `sheaf upgrade finalize`");
+    }
     match request.seen_restore_revision {
         Some(_) if !has_owners => {
             return refused("this needs cluster version 3: run `sheaf upgrade finalize`");
