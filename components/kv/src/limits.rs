@@ -88,3 +88,7 @@ pub(crate) const SAMPLE_STEP_VALUES: u64 = 32;
 
 /// The bytes at which a journal row ends. A watch reads whole rows, so this bounds a page unless one value is larger.
 pub(crate) const JOURNAL_ROW_BYTES: usize = 64 << 10;
+
+/// The bytes of restored ranges in the safe point of a region, which every read of a transaction loads: more than a thousand short
+/// prefixes. Beyond them, the oldest restores count for all keys of the region.
+pub(crate) const SAFE_POINT_BYTES_MAX: usize = 64 << 10;

@@ -433,13 +433,17 @@ impl Target for Cluster {
     async fn delete(&self, restore: &OpenRestore, range: KeyRange) -> backup::Result<()> {
         let loader = self.writer(restore).await?;
         if let Some(part) = self.txn_part(&range) {
-            // The deletion ends older snapshots in whole regions, so other keys must not share them.
+            // Below cluster version 5 the deletion ends older snapshots in whole regions, so other keys must not share them.
+            // Later the split only spares their scans without an end.
             if range == restore.range && self.version.get().has(Feature::RestoreSafePoints) {
                 let all = self.txn_part(&KeyRange::ALL).unwrap_or_default();
                 let mut bounds = vec![part.start_key.clone(), part.end_key.clone()];
                 bounds.retain(|key| *key != all.start_key && *key != all.end_key);
                 // A region with a corrupt replica may refuse to split, and needs the restore most.
-                if !bounds.is_empty() && !Box::pin(self.split_at(&bounds)).await.unwrap_or(false) {
+                if !bounds.is_empty()
+                    && !Box::pin(self.split_at(&bounds)).await.unwrap_or(false)
+                    && !self.closes_ranges()
+                {
                     print_error(
                         "WARNING: a region at a bound of the range did not split. Older transactions on its other keys fail too.",
                     );

@@ -92,8 +92,8 @@ pub fn check_query(query: &Query, region: &Region, snapshot: &dyn KvSnapshot) ->
     }
 }
 
-/// Applies a request that has passed [`check`]. If a restore deletes versions, the region's safe point rises to the restore's
-/// owner, which is a timestamp. So older snapshots are refused, and do not read as empty.
+/// Applies a request that has passed [`check`]. If a restore deletes versions, the safe point of its range rises to its owner,
+/// which is a timestamp. So older snapshots are refused, and do not read as empty. A fence without a range stands for all keys.
 #[inline]
 pub fn apply(
     request: &Request,
@@ -109,7 +109,7 @@ pub fn apply(
         let fence = Fence::read(scope.region_id, |key| round.get(engine, key))?;
         // Any client can name an owner, but only an operator sets the fence, and never to a future timestamp.
         if request.owner == fence.least_owner {
-            txn::raise_safe_point(Timestamp(request.owner), scope, engine, round)?;
+            txn::raise_safe_point(Timestamp(request.owner), fence.closed, scope, engine, round)?;
         }
     }
     Ok(outcome)

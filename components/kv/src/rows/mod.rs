@@ -29,6 +29,7 @@ pub use self::{
 use crate::{
     RegionTime,
     keys::{self, EngineRange},
+    txn::SafePoint,
     value::Malformed,
 };
 
@@ -141,9 +142,15 @@ pub fn inherit(
     batch: &mut KvBatch,
 ) -> engine::Result<()> {
     for (own_key, key) in inherited_keys(target).into_iter().zip(inherited_keys(from)) {
-        // The bytes have the order of the numbers.
-        if let Some(row) = engine.get(&key)? {
-            batch.put(&[&own_key], &[&row.max(engine.get(&own_key)?.unwrap_or_default())]);
+        let Some(row) = engine.get(&key)? else { continue };
+        let own = engine.get(&own_key)?;
+        if key == keys::safe_point_key(from)
+            && let [Ok(one), Ok(other)] = [Some(row.clone()), own.clone()].map(SafePoint::decode)
+        {
+            batch.put(&[&own_key], &[&one.join(other)]);
+        } else {
+            // The bytes have the order of the numbers.
+            batch.put(&[&own_key], &[&row.max(own.unwrap_or_default())]);
         }
     }
     Ok(())

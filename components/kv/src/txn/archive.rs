@@ -13,7 +13,7 @@ use types::{
 use super::{codec::Version, rows::Rows};
 use crate::{
     Result,
-    keys::{TxnRow, archive_point_key},
+    keys::TxnRow,
     limits::{COLLECT_BYTES_MAX, COLLECT_RECORDS_MAX},
     read::{Budget, live::behind},
 };
@@ -67,7 +67,7 @@ impl Deletions {
 }
 
 pub(super) fn apply(request: &Archive, rows: &mut Rows<'_>) -> Result<TxnOutcome> {
-    rows.raise_point(archive_point_key, request.up_to)?;
+    rows.raise_archive_point(request.up_to)?;
     for key in &request.keys {
         // The key may have been written since the search.
         if let Some(deletion) =

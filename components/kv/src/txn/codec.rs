@@ -6,7 +6,8 @@
 //! | older version | replaced:8, then the same |
 //! | lock | kind:1, flags:1, start:8, TTL:8, size:8, for update:8, least commit:8, (`max_ts`:8), keys:4, (length:4, key)…, value |
 //! | status record | commit:8, due:8, (start of the value:8) |
-//! | safe point, archive point | timestamp:8 |
+//! | safe point | timestamp:8, (timestamp:8, length:4, start key, length:4, end key)… |
+//! | archive point | timestamp:8 |
 //!
 //! A lock's kind is 0 for a put, 1 for a deletion, 2 if it keeps the value, and 3 if it is pessimistic. Its first key is the primary.
 //! A version's form is 0 without a value, 1 with it, and 2 if the value has a row of its own. In place of such a value stand
@@ -261,7 +262,7 @@ impl StatusRecord {
     }
 }
 
-/// Parses a region's safe point or archive point. Without the row it is zero.
+/// Parses a region's archive point, or its safe point for all keys. Without the row it is zero.
 pub fn decode_safe_point(row: Option<Bytes>) -> Result<Timestamp, Malformed> {
     row.map_or(Ok(Timestamp::ZERO), |mut bytes| take_timestamps(&mut bytes).map(|[ts]| ts))
 }
@@ -286,7 +287,7 @@ fn take_byte(bytes: &mut Bytes, max: u8) -> Result<u8, Malformed> {
     Some(bytes.try_get_u8().or(Err(CUT_SHORT))?).filter(|byte| *byte <= max).ok_or(UNKNOWN_BYTE)
 }
 
-fn take_timestamps<const N: usize>(bytes: &mut impl Buf) -> Result<[Timestamp; N], Malformed> {
+pub(super) fn take_timestamps<const N: usize>(bytes: &mut impl Buf) -> Result<[Timestamp; N], Malformed> {
     if bytes.remaining() < 8 * N {
         return Err(CUT_SHORT);
     }

@@ -13,7 +13,7 @@ use types::{
 use super::{codec::StatusRecord, rows::Rows};
 use crate::{
     Error, Result,
-    keys::{EngineRange, TxnRow, safe_point_key},
+    keys::{EngineRange, TxnRow},
     limits::{COLLECT_BYTES_MAX, COLLECT_RECORDS_MAX},
     read::Budget,
 };
@@ -70,7 +70,7 @@ impl Search {
 }
 
 pub(super) fn apply(request: &Collect, rows: &mut Rows<'_>) -> Result<TxnOutcome> {
-    rows.raise_point(safe_point_key, request.safe_point)?;
+    rows.raise_safe_point(request.safe_point, None)?;
     for StatusRecordKey { key, start_ts } in &request.marks {
         // A deletion may have been replaced since the search, which postpones its status record.
         let Some(record) =

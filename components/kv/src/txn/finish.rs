@@ -27,7 +27,7 @@ pub(super) fn commit(request: &Commit, rows: &mut Rows<'_>) -> Result<TxnOutcome
                 Some(Ending::Committed(_)) => None,
                 ending @ (Some(Ending::RolledBack) | None) => {
                     if ending.is_none() {
-                        rows.check_above_safe_point(start_ts)?;
+                        rows.check_above_safe_point(start_ts, |range| range.contains_key(key))?;
                     }
                     Some(KeyError::LockNotFound { key: key.clone() })
                 }
@@ -60,7 +60,7 @@ pub(super) fn rollback(request: &Rollback, rows: &mut Rows<'_>) -> Result<TxnOut
             }
             Some(Ending::RolledBack) => {}
             None => {
-                rows.check_above_safe_point(start_ts)?;
+                rows.check_above_safe_point(start_ts, |range| range.contains_key(key))?;
                 rows.record_rollback(key, start_ts);
             }
         }

@@ -12,15 +12,15 @@ mod lock_keys;
 mod prewrite;
 mod read;
 mod rows;
+mod safe_point;
 mod status;
 
 use engine::KvEngine;
 use types::{
-    Outcome,
+    KeyRange, Outcome,
     txn::{Timestamp, TxnCommand, TxnOutcome},
 };
 
-pub(crate) use self::read::TxnReading;
 use self::rows::Rows;
 pub use self::{
     archive::Deletions,
@@ -28,12 +28,13 @@ pub use self::{
     read::{find_locks, page},
     rows::{find_holder, is_locked},
 };
+pub(crate) use self::{read::TxnReading, safe_point::SafePoint};
 /// The released name of [`crate::rows::inherit`].
 pub use crate::rows::inherit as inherit_safe_point;
 use crate::{
     Invalid, Result, Round,
     command::{Bounds, Handler, Scope, check_nonempty_key},
-    keys::{TxnRow, safe_point_key},
+    keys::TxnRow,
 };
 
 /// The handler of all commands of transactions.
@@ -90,7 +91,7 @@ impl<'a> Handler<'a> for Step<'a> {
     fn apply(&self, scope: &Scope<'_>, engine: &dyn KvEngine, round: &mut Round) -> Result<Outcome> {
         let mut rows = Rows::new(scope, engine, round);
         if let Some(start_ts) = self.0.locking_ts() {
-            rows.check_above_safe_point(start_ts)?;
+            rows.check_above_safe_point(start_ts, |range| self.0.keys().any(|key| range.contains_key(key)))?;
         }
         let outcome = match self.0 {
             TxnCommand::Prewrite(request) => prewrite::apply(request, scope.min_commit_ts, &mut rows)?,
@@ -118,15 +119,17 @@ impl<'a> Handler<'a> for Step<'a> {
     }
 }
 
-/// Makes a region refuse the transactions that began before `ts`. It removes no row, so their locks can still be resolved.
+/// Makes a region refuse the transactions that began before `ts`, in a range or for all keys. It removes no row, so their locks
+/// can still be resolved.
 pub(crate) fn raise_safe_point(
     ts: Timestamp,
+    range: Option<KeyRange>,
     scope: &Scope<'_>,
     engine: &dyn KvEngine,
     round: &mut Round,
 ) -> Result<()> {
     let mut rows = Rows::new(scope, engine, round);
-    rows.raise_point(safe_point_key, ts)?;
+    rows.raise_safe_point(ts, range)?;
     rows.write();
     Ok(())
 }

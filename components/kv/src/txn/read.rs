@@ -12,7 +12,10 @@ use types::{
     txn::{KeyState, Lock, LockKind, LockScan, ReadAt, Timestamp, TxnAnswer, TxnQuery, TxnScan},
 };
 
-use super::codec::{self, LockRow, Value, Version};
+use super::{
+    SafePoint,
+    codec::{self, LockRow, Value, Version},
+};
 use crate::{
     Error, Result,
     keys::{self, TxnRow},
@@ -107,7 +110,11 @@ impl TxnReading {
     ) -> Result<Option<TxnAnswer>> {
         let mut reader = Reader { region_id: scope.region_id, snapshot, budget };
         if !std::mem::replace(&mut self.is_begun, true) && !matches!(self.query, TxnQuery::Locks(_)) {
-            reader.check_safe_point(self.query.ts())?;
+            // The ranges of a scan have moved out of the query.
+            reader.check_safe_point(self.query.ts(), |restored| {
+                let restored = restored.intersection(scope.range);
+                self.query.reads_values_in(&restored) || self.ranges.iter().any(|own| own.overlaps(&restored))
+            })?;
         }
         while self.has_work() {
             if reader.budget.is_spent() && !self.is_short {
@@ -185,7 +192,7 @@ pub fn page(
     budget: &mut Budget,
 ) -> Result<Page> {
     let mut reader = Reader { region_id: scope.region_id, snapshot, budget };
-    reader.check_safe_point(ts)?;
+    reader.check_safe_point(ts, |restored| restored.intersection(scope.range).overlaps(range))?;
     let scan = TxnScan { at: ReadAt { ts, ignores_locks: true, ..ReadAt::default() }, ..TxnScan::default() };
     let (found, rest) =
         reader.scan(&scan, &range.intersection(scope.range), usize::MAX, &mut Passed::default())?;
@@ -201,12 +208,12 @@ pub fn page(
 
 impl Reader<'_> {
     /// The row is in the same snapshot as the versions, so no removal can come between this check and the read.
-    fn check_safe_point(&mut self, ts: Timestamp) -> Result<()> {
+    fn check_safe_point(&mut self, ts: Timestamp, is_touched: impl Fn(&KeyRange) -> bool) -> Result<()> {
         if ts == Timestamp::MAX {
             return Ok(());
         }
         let row = self.snapshot.get(&keys::safe_point_key(self.region_id))?;
-        let safe_point = self.decoded(&[], codec::decode_safe_point(row))?;
+        let safe_point = self.decoded(&[], SafePoint::find(row, ts, is_touched))?;
         if ts < safe_point { Err(Error::BelowSafePoint { ts, safe_point }) } else { Ok(()) }
     }
 

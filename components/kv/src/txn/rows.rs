@@ -5,11 +5,14 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use engine::{KvBatch, KvEngine};
 use types::{
-    Feature, RegionId,
+    Feature, KeyRange, RegionId,
     txn::{LockKind, Timestamp},
 };
 
-use super::codec::{self, LockRow, StatusRecord, Value, Version};
+use super::{
+    SafePoint,
+    codec::{self, LockRow, StatusRecord, Value, Version},
+};
 use crate::{
     Error, Result, Round,
     command::Scope,
@@ -121,13 +124,21 @@ impl<'a> Rows<'a> {
         self.ending_with(key, start_ts, newest.as_ref())
     }
 
-    pub(super) fn safe_point(&mut self) -> Result<Timestamp> {
-        self.point(keys::safe_point_key(self.region_id))
+    fn safe_point(
+        &mut self,
+        start_ts: Timestamp,
+        is_touched: impl Fn(&KeyRange) -> bool,
+    ) -> Result<Timestamp> {
+        self.point(keys::safe_point_key(self.region_id), |row| SafePoint::find(row, start_ts, is_touched))
     }
 
     /// Fails if the region may have forgotten the transaction's end, or a commit that conflicts with it.
-    pub(super) fn check_above_safe_point(&mut self, start_ts: Timestamp) -> Result<()> {
-        let safe_point = self.safe_point()?;
+    pub(super) fn check_above_safe_point(
+        &mut self,
+        start_ts: Timestamp,
+        is_touched: impl Fn(&KeyRange) -> bool,
+    ) -> Result<()> {
+        let safe_point = self.safe_point(start_ts, is_touched)?;
         if start_ts <= safe_point { Err(Error::BelowSafePoint { ts: start_ts, safe_point }) } else { Ok(()) }
     }
 
@@ -189,7 +200,7 @@ impl<'a> Rows<'a> {
 
     /// Keeps a transaction from locking a key. Below the safe point it cannot, and a status record might deny a commit that is forgotten.
     pub(super) fn shut_out(&mut self, key: &[u8], start_ts: Timestamp) -> Result<()> {
-        if !self.has_heads || start_ts > self.safe_point()? {
+        if !self.has_heads || start_ts > self.safe_point(start_ts, |range| range.contains_key(key))? {
             self.record_rollback(key, start_ts);
         }
         Ok(())
@@ -268,14 +279,19 @@ impl<'a> Rows<'a> {
         self.changes.insert(engine_key, None);
     }
 
-    /// Raises the safe point or the archive point, which never fall (T24).
-    pub(super) fn raise_point(
-        &mut self,
-        key_of: fn(RegionId) -> [u8; FIXED_LEN],
-        ts: Timestamp,
-    ) -> Result<()> {
-        let key = key_of(self.region_id);
-        if ts > self.point(key)? {
+    /// Raises the safe point of a range, or of all keys. It never falls (T24).
+    pub(super) fn raise_safe_point(&mut self, ts: Timestamp, range: Option<KeyRange>) -> Result<()> {
+        let key = keys::safe_point_key(self.region_id);
+        if ts > self.point(key, codec::decode_safe_point)? {
+            let row = self.point(key, SafePoint::decode)?.join(SafePoint::new(ts, range));
+            self.put(key.to_vec(), row, Bytes::new());
+        }
+        Ok(())
+    }
+
+    pub(super) fn raise_archive_point(&mut self, ts: Timestamp) -> Result<()> {
+        let key = keys::archive_point_key(self.region_id);
+        if ts > self.point(key, codec::decode_safe_point)? {
             self.put(key.to_vec(), ts.0.to_be_bytes().to_vec(), Bytes::new());
         }
         Ok(())
@@ -294,9 +310,13 @@ impl<'a> Rows<'a> {
         }
     }
 
-    fn point(&mut self, engine_key: [u8; FIXED_LEN]) -> Result<Timestamp> {
+    fn point<T>(
+        &mut self,
+        engine_key: [u8; FIXED_LEN],
+        decode: impl FnOnce(Option<Bytes>) -> std::result::Result<T, Malformed>,
+    ) -> Result<T> {
         let row = self.round.get_often(self.engine, engine_key)?;
-        codec::decode_safe_point(row).map_err(|malformed| Error::corruption(self.region_id, &[], malformed))
+        decode(row).map_err(|malformed| Error::corruption(self.region_id, &[], malformed))
     }
 
     fn put(&mut self, engine_key: Vec<u8>, head: Vec<u8>, value: Bytes) {

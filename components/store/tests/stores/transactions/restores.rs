@@ -7,7 +7,12 @@ use types::{
 };
 
 use super::{commit, count, get, key, known, lock, locks, outcome, prewrite, run};
-use crate::{FIRST, cluster::Cluster, restores::is_closed};
+use crate::{
+    CHILD, FIRST,
+    cluster::{Cluster, STORES},
+    merges::{merge_of, two_regions},
+    restores::is_closed,
+};
 
 fn submit(cluster: &mut Cluster, region_id: RegionId, request: Request) {
     let leader = cluster.leader(region_id).expect("it is led");
@@ -62,5 +67,31 @@ fn only_the_owner_of_a_restore_ends_older_transactions_and_from_version_4_on() {
             TxnOutcome::Done,
             "a lock beside the range commits"
         );
+    }
+}
+
+#[test]
+fn a_merge_with_restored_regions_leaves_other_keys_their_history() {
+    let mut cluster = known(two_regions(STORES[1]));
+    for (region_id, start, end, owner) in [(RegionId::FIRST, "c", "d", 50), (CHILD, "x", "y", 70)] {
+        let range = KeyRange::new(key(start), key(end));
+        let delete = Request { owner, ..Request::from(TxnCommand::DeleteRange(range.clone())) };
+        let reopen = Command::Fence { range: range.clone(), least_owner: owner + 2, closed: None };
+        for request in [close(&range, owner), delete, reopen.into()] {
+            submit(&mut cluster, region_id, request);
+        }
+    }
+    assert_eq!(cluster.admin(FIRST, merge_of(&cluster, 8).expect("both are led")), Ok(()));
+    let is_too_old =
+        |error: Option<store::Error>| error.is_some_and(|it| it.to_string().contains("safe point"));
+    for (name, ts, is_gone) in
+        [("b", 40, false), ("c", 40, true), ("c", 60, false), ("x", 60, true), ("z", 40, false)]
+    {
+        let range = KeyRange::new(key(name), key(&format!("{name}0")));
+        for query in [get(name, ts), scan(range, ts)] {
+            assert_eq!(is_too_old(cluster.read(FIRST, query).err()), is_gone, "{name} at {ts}");
+        }
+        let locked = run(&mut cluster, TxnCommand::Prewrite(prewrite(ts, &[name])));
+        assert_eq!(is_too_old(locked.err()), is_gone, "{name} at {ts}");
     }
 }
