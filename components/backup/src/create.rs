@@ -93,11 +93,14 @@ impl<O: Objects> Repository<O> {
         let base = if options.is_full { None } else { self.newest_manifest().await? };
         let upload = Upload::new(self, stores, id, options, progress, base).await?;
         let (mut kept, mut lost_count) = (self.living_cut(stores, id, kind).await?, 0);
+        let mut origin = options.origin.clone();
         let (cut, mut ranges) = loop {
             let cut = match kept.take() {
                 Some(cut) => cut,
                 None => self.linked_cut(stores, kind).await?,
             };
+            // A revocation may have come between the start of the command and the cut.
+            origin.roles.extend(stores.roles().await);
             self.put_json(id, CUT, &cut).await?;
             match upload.copy(&cut).await {
                 Ok(ranges) => break (cut, ranges),
@@ -115,7 +118,7 @@ impl<O: Objects> Repository<O> {
             }
         }
         let (&Cut { taken_at_millis, held_millis, ts, changes, .. }, guarantee) = (&cut, options.guarantee);
-        let (origin, timestamp) = (options.origin.clone(), (ts > 0).then(|| ts.to_string()));
+        let timestamp = (ts > 0).then(|| ts.to_string());
         let manifest =
             Manifest { id, origin, guarantee, taken_at_millis, held_millis, timestamp, changes, ranges };
         self.finish(&manifest, stores.draw_pin_id()).await?;

@@ -42,6 +42,11 @@ pub trait Stores {
         false
     }
 
+    /// Returns the present table of roles as [`crate::Origin`] has it, or the last one that it has learnt.
+    fn roles(&self) -> impl Future<Output = BTreeMap<String, String>> {
+        std::future::ready(BTreeMap::new())
+    }
+
     /// Returns the keys of transactions in a range, if there can be some, with a new timestamp. No transaction that commits up to
     /// that timestamp has a lock there any more.
     fn settle(&self, range: &KeyRange) -> impl Future<Output = Result<Option<(KeyRange, Timestamp)>>>;

@@ -163,9 +163,21 @@ async fn unknown_name_warning(context: &Context, name: &str) -> Option<String> {
     ))
 }
 
+/// Returns rights in words. Backups keep this form, so [`parse_described`] must always read it.
 pub(crate) fn described(rights: &Rights) -> String {
-    let prefixes = rights.prefixes.iter().map(|prefix| format!(" \"{}…\"", KeyFormat::Text.show(prefix)));
+    let shown = |prefix| KeyFormat::Text.show(prefix).replace('"', r"\x22");
+    let prefixes = rights.prefixes.iter().map(|prefix| format!(" \"{}…\"", shown(prefix)));
     format!("{}{}", rights.role.map_or("none", AccessRole::name), prefixes.collect::<String>())
+}
+
+pub(crate) fn parse_described(text: &str) -> Option<Rights> {
+    let (role, prefixes) = match text.split_once(" \"") {
+        Some((role, rest)) => (role, rest.strip_suffix("…\"")?.split("…\" \"").collect()),
+        None => (text, Vec::new()),
+    };
+    let prefixes = prefixes.into_iter().map(|prefix| KeyFormat::Text.parse(prefix).ok().map(Bytes::from));
+    let role = if role == "none" { None } else { Some(AccessRole::named(role)?) };
+    Some(Rights { role, prefixes: prefixes.collect::<Option<_>>()? })
 }
 
 impl Prefixes {

@@ -9,6 +9,7 @@ mod intruders;
 mod local;
 mod recovery;
 mod regions;
+mod restores;
 mod roles;
 mod squatters;
 

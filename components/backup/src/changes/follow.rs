@@ -7,7 +7,7 @@ use types::feed::Position;
 
 use super::{Segment, put_change};
 use crate::{
-    Created, Entry, Error, Objects, Progress, Repository, Result, Source, State, Stores,
+    Created, Entry, Error, Objects, Origin, Progress, Repository, Result, Source, State, Stores,
     error::unless_damaged,
     limits::{BASE_CHECK_INTERVAL, BASE_PAUSE, SEGMENT_BYTES, SEGMENT_TIME},
 };
@@ -98,7 +98,8 @@ impl<O: Objects> Repository<O> {
             }
             if to > from {
                 let segment = Segment { feed_id: source.feed_id(), to, from };
-                self.put_segment(segment, source.options().origin, &bytes).await?;
+                let origin = Origin { roles: stores.roles().await, ..source.options().origin };
+                self.put_segment(segment, origin, &bytes).await?;
                 source.on_event(FollowEvent::Saved(to));
             }
             if let Some(end) = end {

@@ -74,6 +74,9 @@ pub(crate) struct Header {
     pub(crate) cluster_id: String,
     /// As in a manifest. Keyspaces may be newer than the backup.
     pub(crate) keyspaces: BTreeMap<String, u32>,
+    /// As in a manifest, read after the segment's last change.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) roles: BTreeMap<String, String>,
 }
 
 impl Segment {
@@ -151,13 +154,13 @@ impl<O: Objects> Repository<O> {
     async fn put_segment(
         &self,
         segment: Segment,
-        Origin { cluster_id, keyspaces, .. }: Origin,
+        Origin { cluster_id, keyspaces, roles, .. }: Origin,
         changes: &[u8],
     ) -> Result<()> {
         let name = segment.name();
-        let header = serde_json::to_vec(&Header { name: name.clone(), cluster_id, keyspaces })
+        let header = serde_json::to_vec(&Header { name: name.clone(), cluster_id, keyspaces, roles })
             .expect("all keys of maps are strings");
-        let len = u32::try_from(header.len()).expect("keyspaces are few").to_be_bytes();
+        let len = u32::try_from(header.len()).expect("keyspaces and roles are few").to_be_bytes();
         self.objects.put(&name, self.seal(&name, &[&len[..], &header, changes].concat())).await
     }
 

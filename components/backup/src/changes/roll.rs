@@ -31,6 +31,8 @@ pub(crate) struct Roll {
     /// The changes before this time count.
     pub(crate) at: Timestamp,
     pub(crate) segments: Vec<Segment>,
+    /// The table of roles before the last segment.
+    pub(crate) earlier_roles: BTreeMap<String, String>,
 }
 
 /// The effect of all changes on a range of keys.
@@ -54,7 +56,7 @@ impl<O: Objects> Repository<O> {
         found.ok_or_else(|| Error::NotCovered(Window::joined(windows)))
     }
 
-    /// Finds the segments up to a time, and gives the manifest the keyspaces of that time.
+    /// Finds the segments up to a time, and gives the manifest the keyspaces and roles at the end of the last one.
     pub(crate) async fn plan_roll(&self, manifest: &mut Manifest, at: Timestamp) -> Result<Roll> {
         let (all, end) = (self.segments().await?, Position::end_of(at.previous()));
         let link = manifest.changes.filter(|link| link.ready <= end);
@@ -69,7 +71,12 @@ impl<O: Objects> Repository<O> {
             return Err(Error::damaged(&segments[last].name(), "has the changes of another cluster"));
         }
         manifest.origin.keyspaces.extend(header.keyspaces);
-        Ok(Roll { at, segments })
+        let mut earlier_roles = manifest.origin.roles.clone();
+        if let [.., before, _] = segments[..] {
+            earlier_roles.extend(self.segment(before).await?.header.roles);
+        }
+        manifest.origin.roles.extend(header.roles);
+        Ok(Roll { at, segments, earlier_roles })
     }
 
     /// Replaces the chunks of a manifest by those that a range has at the time of `roll`.

@@ -36,8 +36,9 @@ pub struct Origin {
     pub cluster_id: String,
     /// The key mode, as `sheaf init --keys` names it.
     pub keys: String,
-    /// The settings and the roles, for people. No restore applies them.
+    /// For people. No restore applies them.
     pub settings: BTreeMap<String, String>,
+    /// The rights of each name in the table, as `sheaf role list` shows them. No name ever leaves that table.
     pub roles: BTreeMap<String, String>,
     /// The numbers of the keyspaces by name, with `DEFAULT`. Empty without keyspaces, and below cluster version 4.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]

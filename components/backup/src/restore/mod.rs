@@ -17,7 +17,7 @@ pub(crate) mod copy;
 pub(crate) mod facts;
 mod fence;
 
-use std::cell::Cell;
+use std::{cell::Cell, collections::BTreeMap};
 
 use types::{KeyRange, OpenRestore, RestoreStage, Restores, txn::Timestamp};
 
@@ -54,6 +54,8 @@ pub struct RestoreOptions {
 /// A restore of one backup into one cluster.
 pub struct Restore<'a, O, C> {
     pub manifest: Manifest,
+    /// With a chosen time, the last known roles before it. The manifest has the first ones after it.
+    pub earlier_roles: BTreeMap<String, String>,
     /// A newer backup, which was not chosen because it has no manifest.
     pub passed_over: Option<BackupId>,
     repository: &'a Repository<O>,
@@ -110,6 +112,7 @@ impl<O: Objects> Repository<O> {
         };
         Ok(Restore {
             manifest,
+            earlier_roles: roll.as_ref().map(|roll| roll.earlier_roles.clone()).unwrap_or_default(),
             roll,
             passed_over: listing.unfinished.last().copied().filter(|newer| named.is_none() && *newer > id),
             repository: self,

@@ -16,7 +16,7 @@ use super::{
     watch,
 };
 use crate::{
-    Code, Endpoints, Failure, Moment, Result, cluster::keys_of, print_dry_run, print_error, print_line, role,
+    Code, Endpoints, Failure, Moment, Result, cluster::keys_of, print_dry_run, print_error, print_line,
     setting, units,
 };
 
@@ -186,12 +186,7 @@ pub(super) fn origin(cluster: &Cluster) -> Origin {
         keys: keys_of(&row),
         keyspaces: super::keyspaces::names(&cluster.settings),
         settings: setting::values(&row),
-        roles: cluster
-            .settings
-            .grants
-            .iter()
-            .map(|(name, rights)| (name.clone(), role::described(rights)))
-            .collect(),
+        roles: super::roles::in_words(&cluster.settings.grants),
     }
 }
 

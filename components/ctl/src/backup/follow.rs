@@ -34,7 +34,7 @@ const FEED: &str = "backup";
 /// The interval at which placement learns the lag. Each report changes the settings on every store.
 const REPORT_INTERVAL: Duration = Duration::from_secs(30);
 
-/// The interval at which the names of keyspaces are read again.
+/// The interval at which the roles and the names of keyspaces are read again.
 const LOOK_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The time in which a command that stops saves the last changes. It outlasts a segment, and Docker waits for 10 s.
@@ -117,7 +117,7 @@ pub(super) async fn run(args: Args) -> Result<Code> {
 }
 
 impl Followed<'_> {
-    /// Tells placement how far the backup reaches, and learns new keyspaces. The alert on the lag shows if that keeps failing.
+    /// Tells placement how far the backup reaches, and learns new keyspaces and roles. The alert on the lag shows if that keeps failing.
     async fn report(&self) {
         let (mut reported_ts, mut due) = (Timestamp::ZERO, Instant::now());
         // The alert also has to fire if the first backup never ends.
@@ -142,6 +142,8 @@ impl Followed<'_> {
                 // Over the years every store may be replaced.
                 drop(backup::Stores::find(self.cluster).await);
             }
+            // When the cluster is lost, the last segment gets the roles that are known by then.
+            drop(backup::Stores::roles(self.cluster).await);
             if self.cluster.settings.key_mode == KeyMode::Keyspaces
                 && let Ok(status) = context.status().await
             {

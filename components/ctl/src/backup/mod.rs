@@ -11,6 +11,7 @@ mod prune;
 pub(crate) mod records;
 mod repair;
 mod restore;
+mod roles;
 mod storage;
 pub(crate) mod stores;
 mod time;

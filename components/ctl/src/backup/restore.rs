@@ -12,6 +12,7 @@ use super::{
     failure::warn_of_disputes,
     keyspaces, moments, prompt,
     records::{keys_text, restore_text},
+    roles::Roles,
     storage::{IfMissing, Place, Storage},
     stores::Cluster,
     time::{self, At},
@@ -222,6 +223,7 @@ async fn prepare<'a>(
 async fn carry_out(args: &Args, cluster: &Cluster, restore: &mut Restore<'_>) -> Result<()> {
     let (id, progress, is_dry_run) = (restore.manifest.id, Progress::default(), args.changing.dry_run);
     let missing = keyspaces::missing(&restore.manifest.origin, &restore.options.range, &cluster.settings)?;
+    let roles = Roles::plan(&restore.manifest.origin, &restore.earlier_roles, &cluster.settings)?;
     if args.changing.can_be_agreed()
         && let Err(error) = restore.claim().await?
     {
@@ -257,17 +259,18 @@ async fn carry_out(args: &Args, cluster: &Cluster, restore: &mut Restore<'_>) ->
         check_room(cluster, restore, &facts)?;
     }
     let (changing, danger) = (args.changing.clone(), danger(args, &facts, change_count));
-    let consequences = consequences(cluster, restore, &facts, change_count, &missing);
+    let consequences = consequences(cluster, restore, &facts, change_count, &missing, &roles);
     if !prompt(move || changing.is_agreed_despite(&consequences, danger.as_deref())).await? {
         return Ok(());
     }
+    roles.install(cluster).await?;
     keyspaces::create(cluster, missing).await?;
     let Restored { key_count, data_bytes, written_count } =
         watch(&progress, restore.run(&facts, &progress)).await?.map_err(|error| cluster.failure(error))?;
     let written =
         restore.is_resumed().then(|| format!(" This run has written {}.", units::count(written_count)));
     print_line(&format!(
-        "Restored {}, {}. The range matches backup {id} of {}{}.{}\nSettings and roles are not restored. To see them: {} --id {id}",
+        "Restored {}, {}. The range matches backup {id} of {}{}.{}\nSettings are not restored. To see them: {} --id {id}",
         units::counted(key_count, "key"),
         units::size(data_bytes),
         origin_text(cluster, &restore.manifest),
@@ -343,6 +346,7 @@ fn consequences(
     facts: &Facts,
     change_count: u64,
     missing: &[Keyspace],
+    roles: &Roles,
 ) -> String {
     let (manifest, settings) = (&restore.manifest, &cluster.settings);
     let amount = |tally: Tally| {
@@ -381,6 +385,7 @@ fn consequences(
         (is_empty && settings.key_mode == KeyMode::Keyspaces)
             .then(|| r"Without --keyspace, a key begins with its kind and its keyspace, as in r\x00\x00\x01user/.".to_owned()),
         keyspaces::plan(&manifest.origin, missing),
+        roles.line(),
         (restore.is_resumed() && !settings.cluster_version.has(Feature::RestoreOwners)).then(|| {
             "End the earlier command first: stores refuse its writes only from cluster version 3 on."
                 .to_owned()

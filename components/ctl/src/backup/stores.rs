@@ -3,20 +3,21 @@
 use std::{
     cell::{Cell, RefCell},
     collections::BTreeMap,
+    future::ready,
     hash::{BuildHasher, RandomState},
     time::{Duration, Instant},
 };
 
 use backup::{Error, Reader, Stores, Target};
 use client::{Bytes, KeyRange, Loader, Pair};
-use futures::future::join_all;
+use futures::{StreamExt, future::join_all, stream::FuturesUnordered};
 use proto::{
     admin::{
-        self, ClusterStatusResponse, CutRequest, FenceRequest, ListRegionsRequest,
+        self, ClusterStatusResponse, CutRequest, FenceRequest, GetRolesRequest, ListRegionsRequest,
         backup_client::BackupClient,
     },
     pdpb::{RequestHeader, SplitAndScatterRegionsRequest, pd_client::PdClient},
-    placement::{ChangeSettings, GetRestores},
+    placement::{ChangeSettings, GetRestores, Grant},
 };
 use tokio::{
     sync::OnceCell,
@@ -47,6 +48,9 @@ const RECORD_PAUSE: Duration = Duration::from_secs(1);
 /// The longest wait for a store's answer about restores. It outlasts an election.
 const RESTORES_TIMEOUT: Duration = Duration::from_secs(8);
 
+/// The longest wait for the stores' tables of roles. It delays a segment of changes when most stores are silent.
+const ROLES_TIMEOUT: Duration = Duration::from_secs(1);
+
 /// A cluster, with its state at the beginning of the command.
 pub(crate) struct Cluster {
     pub(crate) status: ClusterStatusResponse,
@@ -56,6 +60,8 @@ pub(crate) struct Cluster {
     stores: RefCell<BTreeMap<StoreId, Context>>,
     /// As last found: an upgrade may end during the command.
     version: Cell<ClusterVersion>,
+    /// The newest table of roles that a store has shown, with its revision.
+    roles: RefCell<(u64, BTreeMap<String, String>)>,
     loader: OnceCell<Loader>,
     /// The loader of a restore's owner. A command is one owner at most.
     writer: OnceCell<Loader>,
@@ -89,6 +95,7 @@ impl Cluster {
             given,
             stores: RefCell::default(),
             version: Cell::default(),
+            roles: RefCell::default(),
             writer: OnceCell::new(),
             loader: OnceCell::new(),
             began: Instant::now(),
@@ -144,7 +151,15 @@ impl Cluster {
         self.stores.replace(stores);
         let version = ClusterVersion::of_field(status.settings.as_ref().map_or(0, |row| row.cluster_version));
         self.version.update(|known| known.max(version));
+        status.settings.iter().for_each(|row| self.note_roles(row.revision, &row.grants));
         Ok(())
+    }
+
+    fn note_roles(&self, revision: u64, grants: &[Grant]) {
+        if revision > self.roles.borrow().0 {
+            let grants = grants.iter().cloned().map(Grant::into).collect();
+            self.roles.replace((revision, super::roles::in_words(&grants)));
+        }
     }
 
     async fn call<W, T: TryFrom<W, Error: std::error::Error + Send + Sync + 'static>>(
@@ -272,6 +287,21 @@ impl Stores for Cluster {
 
     fn lacks_placement(&self) -> bool {
         self.lacks_placement.get()
+    }
+
+    /// Asks a majority, because a store that is cut off has an old table, and one that hangs must delay nothing.
+    async fn roles(&self) -> BTreeMap<String, String> {
+        let stores: Vec<_> = self.stores.borrow().values().cloned().collect();
+        let question = async |channel| BackupClient::new(channel).get_roles(GetRolesRequest {}).await;
+        let calls: FuturesUnordered<_> = stores
+            .iter()
+            .map(|store| Box::pin(store.call(ROLES_TIMEOUT, "ask for the roles", question)))
+            .collect();
+        let answers = calls.take_until(sleep(ROLES_TIMEOUT)).filter_map(|answer| ready(answer.ok()));
+        for roles in answers.take(stores.len() / 2 + 1).collect::<Vec<_>>().await {
+            self.note_roles(roles.revision, &roles.grants);
+        }
+        self.roles.borrow().1.clone()
     }
 
     async fn settle(&self, range: &KeyRange) -> backup::Result<Option<(KeyRange, Timestamp)>> {
