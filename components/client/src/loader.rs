@@ -71,6 +71,12 @@ impl Loader {
         Ok(txn::end_transaction(&self.0, range, start_ts).await?)
     }
 
+    /// Ends all locks in a range. Their transactions are rolled back, unless they are committed.
+    pub async fn end_locks(&self, range: KeyRange) -> Result<()> {
+        let ts = self.0.timestamp().await?;
+        Ok(txn::sweep(&self.0, range, ts, Patience::None).await?)
+    }
+
     /// Returns a new timestamp.
     pub async fn timestamp(&self) -> Result<Timestamp> {
         self.0.timestamp().await

@@ -2,10 +2,15 @@
 
 use std::collections::BTreeSet;
 
-use client::Ttl;
+use client::{Ttl, core::txn::Cluster as _};
 use proto::{kvrpcpb as kv, tikvpb::tikv_client::TikvClient};
+use types::{
+    memcomparable::encode_key,
+    txn::{Commit, Mutation, Prewrite, TxnCommand, TxnOutcome},
+};
 
 use super::*;
+use crate::transactions::step;
 
 const HOUR: Duration = Duration::from_secs(3_600);
 
@@ -148,5 +153,33 @@ async fn bad_input_is_named() -> Result<()> {
         let error = end(spawn(&format!("backup {line}"), &cluster_variable(&cluster))?, code).await?.error;
         ensure!(error.contains(words) && !error.contains("hush"), "{line}: {error}");
     }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_committed_key_outside_the_range_outlives_the_restore_of_its_primary() -> Result<()> {
+    let cluster =
+        Cluster::start(Options { stores: 1, keys: client::KeyMode::Txn, ..Options::default() }).await?;
+    let (client, repository) = (cluster.client().await?, repository_of(&cluster));
+    client.put("user/a", "saved").await?;
+    cluster.sheaf(&format!("backup create {repository}"), 0).await?;
+
+    // The client dies after the commit of its primary.
+    let ([primary, other], start_ts) =
+        ([b"user/a", b"zoo/aa"].map(|key| encode_key(key)), client.timestamp().await?);
+    let mutations = [primary.clone(), other].map(|key| Mutation {
+        key,
+        value: "committed".into(),
+        ..Mutation::default()
+    });
+    let prewrite =
+        Prewrite { mutations: mutations.into(), primary: primary.clone(), start_ts, ..Prewrite::default() };
+    step(&client, TxnCommand::Prewrite(prewrite)).await?;
+    let commit = Commit { keys: vec![primary], start_ts, commit_ts: client.timestamp().await? };
+    assert_eq!(step(&client, TxnCommand::Commit(commit)).await?, TxnOutcome::Done);
+
+    cluster.sheaf(&format!("backup restore {repository} --prefix user/ --replace --yes"), 0).await?;
+    assert_eq!(client.get("user/a").await?, Some("saved".into()));
+    assert_eq!(client.get("zoo/aa").await?, Some("committed".into()));
     Ok(())
 }

@@ -65,6 +65,8 @@ pub(crate) struct Cluster {
     loader: OnceCell<Loader>,
     /// The loader of a restore's owner. A command is one owner at most.
     writer: OnceCell<Loader>,
+    /// Set once no lock depends on the keys that the restore deletes.
+    locks_ended: OnceCell<()>,
     began: Instant,
     /// True if placement has not answered the last question for flawed regions.
     lacks_placement: Cell<bool>,
@@ -98,6 +100,7 @@ impl Cluster {
             roles: RefCell::default(),
             writer: OnceCell::new(),
             loader: OnceCell::new(),
+            locks_ended: OnceCell::new(),
             began: Instant::now(),
             lacks_placement: Cell::default(),
         };
@@ -192,6 +195,21 @@ impl Cluster {
         let question =
             async |channel| PdClient::new(channel).split_and_scatter_regions(request.clone()).await;
         Ok(self.any().call(CALL_TIMEOUT, "split the range", question).await?.split_finished_percentage == 100)
+    }
+
+    /// Ends the transactions with keys in a closed range. A deletion there also removes the status of their primaries, and without
+    /// it the lock of a committed key outside the range would be rolled back.
+    async fn end_locks(&self, range: &KeyRange) -> backup::Result<()> {
+        let Some(part) = self.txn_part(range) else { return Ok(()) };
+        let loader = self.loader().await?;
+        write("end the transactions in the range", async || loader.end_locks(part.clone()).await).await?;
+        // An outage of other keys must not prevent the restore of these.
+        if Box::pin(self.settle(&KeyRange::ALL)).await.is_err() {
+            print_error(
+                "WARNING: some locks outside the range could not be ended. Those whose primary key is in the range will be rolled back.",
+            );
+        }
+        Ok(())
     }
 
     async fn loader(&self) -> backup::Result<&Loader> {
@@ -463,6 +481,9 @@ impl Target for Cluster {
     async fn delete(&self, restore: &OpenRestore, range: KeyRange) -> backup::Result<()> {
         let loader = self.writer(restore).await?;
         if let Some(part) = self.txn_part(&range) {
+            if self.closes_ranges() {
+                Box::pin(self.locks_ended.get_or_try_init(|| self.end_locks(&restore.range))).await?;
+            }
             // Below cluster version 5 the deletion ends older snapshots in whole regions, so other keys must not share them.
             // Later the split only spares their scans without an end.
             if range == restore.range && self.version.get().has(Feature::RestoreSafePoints) {
