@@ -120,7 +120,6 @@ impl Feature {
     #[must_use]
     pub const fn since(self) -> ClusterVersion {
         match self {
-            Feature::RegionViews => ClusterVersion(5),
             Feature::PresentTime
             | Feature::CheckedClientIds
             | Feature::VersionRow
@@ -146,7 +145,6 @@ impl Feature {
             | Feature::WorkingRoom
             | Feature::RangeRequests
             | Feature::Probes => ClusterVersion(3),
-            Feature::ClosedRanges => ClusterVersion(5),
             Feature::EntryRefusals
             | Feature::ServiceRelease
             | Feature::CorruptBackups
@@ -168,7 +166,7 @@ impl Feature {
             | Feature::QuietHeartbeats
             | Feature::Feeds
             | Feature::DisputeRows => ClusterVersion(4),
-            Feature::Confirmations => ClusterVersion(5),
+            Feature::Confirmations | Feature::RegionViews | Feature::ClosedRanges => ClusterVersion(5),
         }
     }
 }

@@ -3,7 +3,10 @@
 use std::time::Duration;
 
 use store::{Error, Lane, RequestContext, Result};
-use types::{ClusterVersion, Command, CompareAndSwap, KeyRange, Outcome, Pair, Query, RegionId, Request, Scan, SessionStamp};
+use types::{
+    ClusterVersion, Command, CompareAndSwap, KeyRange, Outcome, Pair, Query, RegionId, Request, Scan,
+    SessionStamp,
+};
 
 use crate::{
     CHILD, FIRST,

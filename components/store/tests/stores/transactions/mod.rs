@@ -186,7 +186,9 @@ fn a_read_waits_until_an_entry_that_it_must_see_is_visible() {
 
 #[test]
 fn a_waiting_read_ends_with_the_leadership() {
-    let mut cluster = three_stores();
+    // Without a lease, the other read would wait for the other stores too.
+    let mut cluster = known(Cluster::three_voters_with_leases(types::ClusterVersion::LATEST));
+    assert_eq!(commit_at_once(&mut cluster, RegionId::FIRST, "b", 10), 11);
     cluster.cut(FIRST);
     start(&mut cluster, RegionId::FIRST, one_phase("a"));
     let [waiting, other] = ["a", "c"].map(|name| cluster.start_read(FIRST, get(name, 60)));
