@@ -71,10 +71,9 @@ impl Loader {
         Ok(txn::end_transaction(&self.0, range, start_ts).await?)
     }
 
-    /// Ends all locks in a range. Their transactions are rolled back, unless they are committed.
-    pub async fn end_locks(&self, range: KeyRange) -> Result<()> {
-        let ts = self.0.timestamp().await?;
-        Ok(txn::sweep(&self.0, range, ts, Patience::None).await?)
+    /// Ends the locks among `keys` whose key or primary lies in `part`. Their transactions are rolled back, unless they are committed.
+    pub async fn end_locks(&self, keys: KeyRange, part: &KeyRange) -> Result<()> {
+        Ok(txn::end_dependent(&self.0, keys, part).await?)
     }
 
     /// Returns a new timestamp.

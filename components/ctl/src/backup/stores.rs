@@ -200,16 +200,11 @@ impl Cluster {
     /// Ends the transactions with keys in a closed range. A deletion there also removes the status of their primaries, and without
     /// it the lock of a committed key outside the range would be rolled back.
     async fn end_locks(&self, range: &KeyRange) -> backup::Result<()> {
-        let Some(part) = self.txn_part(range) else { return Ok(()) };
+        let Some((all, part)) = self.txn_part(&KeyRange::ALL).zip(self.txn_part(range)) else {
+            return Ok(());
+        };
         let loader = self.loader().await?;
-        write("end the transactions in the range", async || loader.end_locks(part.clone()).await).await?;
-        // An outage of other keys must not prevent the restore of these.
-        if Box::pin(self.settle(&KeyRange::ALL)).await.is_err() {
-            print_error(
-                "WARNING: some locks outside the range could not be ended. Those whose primary key is in the range will be rolled back.",
-            );
-        }
-        Ok(())
+        write("end the transactions in the range", async || loader.end_locks(all.clone(), &part).await).await
     }
 
     async fn loader(&self) -> backup::Result<&Loader> {

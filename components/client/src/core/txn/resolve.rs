@@ -102,6 +102,17 @@ pub async fn end_transaction(
     Ok(count)
 }
 
+/// Ends the locks among `keys` whose key or primary lies in `part`, whatever their TTL.
+#[cfg(feature = "grpc")]
+pub(crate) async fn end_dependent(cluster: &impl Cluster, keys: KeyRange, part: &KeyRange) -> TxnResult<()> {
+    let (mut rest, ts) = (Some(keys), cluster.timestamp().await?);
+    while let Some(mut locks) = next_locks(cluster, &mut rest, ts).await? {
+        locks.retain(|lock| part.contains_key(&lock.key) || part.contains_key(&lock.primary));
+        end_now(cluster, locks).await?;
+    }
+    Ok(())
+}
+
 /// Ends locks, whatever their TTL.
 pub(super) async fn end_now(cluster: &impl Cluster, locks: Vec<Lock>) -> TxnResult<()> {
     let alive = resolve_at(cluster, locks, Times { reader_ts: Timestamp::ZERO, current_ts: Timestamp::MAX })
