@@ -54,7 +54,7 @@ pub enum Error {
     Contended,
     /// Keys that the procedure needs are incomplete, or belong to another restore.
     #[error("the restore of backup {} has not ended", .0.backup_id)]
-    RestoreOpen(OpenRestore),
+    RestoreOpen(Box<OpenRestore>),
     #[error("another command has begun, taken over or ended a restore")]
     RestoreChanged,
     /// The first key of a range that should have none.

@@ -308,7 +308,7 @@ pub async fn check_whole(stores: &impl Stores, range: &KeyRange) -> Result<Resto
     restores
         .open
         .take_if(|open| open.range.overlaps(range))
-        .map_or(Ok(restores), |open| Err(Error::RestoreOpen(open)))
+        .map_or(Ok(restores), |open| Err(Error::RestoreOpen(Box::new(open))))
 }
 
 async fn within<T>(

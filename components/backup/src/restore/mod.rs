@@ -102,7 +102,7 @@ impl<O: Objects> Repository<O> {
             open.stage != RestoreStage::Abandoned && manifest.as_ref().is_some_and(|it| *open == own(it))
         };
         if let Some(other) = seen.open.clone().filter(|open| !is_own(open)) {
-            return Err(Error::RestoreOpen(other));
+            return Err(Error::RestoreOpen(Box::new(other)));
         }
         let holder = Holder::Restore { cluster_id: options.cluster_id, revision: seen.revision };
         let mut manifest = manifest.ok_or(Error::NoBackup(named))?;

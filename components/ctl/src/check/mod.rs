@@ -203,7 +203,7 @@ fn of_zones(status: &ClusterStatusResponse, verdict: Verdict) -> impl Iterator<I
     let machine =
         machines::vital(status).filter(|_| verdict == Verdict::Healthy).map(|what| (what, Vec::new()));
     vital
-        .or(machine.map(finding("machines", "give the cluster stores on three machines")))
+        .or_else(|| machine.map(finding("machines", "give the cluster stores on three machines")))
         .into_iter()
         .chain(zones::odd_labels(status).into_iter().map(finding("labels", "restart with other --labels")))
 }

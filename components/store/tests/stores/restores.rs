@@ -11,7 +11,7 @@ use types::{
 use crate::{
     CHILD, FIRST,
     cluster::{Cluster, STORES, led_on},
-    merges::{merge_of, two_regions_at},
+    merges::{merge_of, two_regions, two_regions_at},
 };
 
 const OWNER: u64 = 7;
@@ -128,7 +128,7 @@ fn check_closed(cluster: &mut Cluster, region_id: RegionId, is_meant: bool) {
 
 #[test]
 fn a_closed_range_refuses_clients_after_a_snapshot_lost_power_and_a_split() {
-    let mut cluster = upgraded(Cluster::with_stores(3));
+    let mut cluster = Cluster::with_stores(3);
     assert_eq!(submit(&mut cluster, RegionId::FIRST, close(OWNER)), Ok(Outcome::Done));
     check_closed(&mut cluster, RegionId::FIRST, true);
     assert_eq!(submit(&mut cluster, RegionId::FIRST, put(OWNER)), Ok(Outcome::Done));
@@ -150,7 +150,7 @@ fn a_closed_range_refuses_clients_after_a_snapshot_lost_power_and_a_split() {
 
 #[test]
 fn a_closed_range_outlives_a_merge_and_late_fences_neither_open_nor_close_it() {
-    let mut cluster = upgraded(two_regions(STORES[1]));
+    let mut cluster = two_regions(STORES[1]);
     assert_eq!(submit(&mut cluster, CHILD, close(OWNER)), Ok(Outcome::Done));
     assert_eq!(cluster.admin(FIRST, merge_of(&cluster, 8).expect("both are led")), Ok(()));
     for (request, is_meant) in [(fence(OWNER), true), (fence(OWNER + 1), false), (close(OWNER), false)] {
@@ -162,7 +162,7 @@ fn a_closed_range_outlives_a_merge_and_late_fences_neither_open_nor_close_it() {
 
 #[test]
 fn a_write_from_before_the_range_closed_keeps_its_answer() {
-    let mut cluster = upgraded(Cluster::with_stores(1));
+    let mut cluster = Cluster::with_stores(1);
     cluster.store(FIRST).note_timestamp(9);
     let write = |sequence| {
         let session = Some(SessionStamp { client_id: 5, sequence, low_water_mark: 1, is_part: false });
@@ -176,7 +176,7 @@ fn a_write_from_before_the_range_closed_keeps_its_answer() {
 
 #[test]
 fn a_read_whose_snapshot_is_from_before_the_end_of_a_restore_is_refused() {
-    let mut cluster = upgraded(Cluster::with_stores(3));
+    let mut cluster = Cluster::with_stores(3);
     cluster.grow_to_three_voters();
     assert_eq!(submit(&mut cluster, RegionId::FIRST, close(OWNER)), Ok(Outcome::Done));
     cluster.advance(Duration::from_secs(1));

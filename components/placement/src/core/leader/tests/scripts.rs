@@ -80,12 +80,9 @@ impl Cluster {
     /// Runs a command. Those that have an output go on to [`Cluster::query`].
     fn act(&mut self, words: &[&str]) -> Output {
         match words {
-            ["founded"] => *self = Cluster::bootstrapped(),
-            ["founded", "at", version] => {
-                *self = Cluster::at_version(ClusterVersion(version.parse().unwrap()))
-            }
+            ["founded", at @ ..] => *self = Cluster::founded(at),
             ["cluster", at @ ..] => {
-                self.act(&[&["founded"], at].concat())?;
+                *self = Cluster::founded(at);
                 self.run(CLUSTER)?;
                 assert_eq!(self.bench.goals, [], "the cluster is at rest");
             }
@@ -115,16 +112,7 @@ impl Cluster {
             ["report"] => self.report_all(),
             ["report", name, content @ ..] => self.report(self.store_id(name), content),
             ["wait", time] => self.bench.pass(duration(time), &mut self.group),
-            [verb @ ("pass" | "work"), time] => {
-                for _ in 0..duration(time).as_secs() {
-                    self.bench.pass(Duration::from_secs(1), &mut self.group);
-                    self.report_all();
-                    if *verb == "work" {
-                        self.follow_orders();
-                        self.obey_all();
-                    }
-                }
-            }
+            [verb @ ("pass" | "work"), time] => self.pass_reporting(duration(time), *verb == "work"),
             ["obey"] => {
                 self.compare();
                 assert_ne!(self.obey(), 0, "no leader has a goal for its epoch");
@@ -153,6 +141,25 @@ impl Cluster {
             _ => return self.scrub(words).unwrap_or_else(|| self.query(words)),
         }
         Ok(Vec::new())
+    }
+
+    fn founded(at: &[&str]) -> Cluster {
+        match at {
+            [] => Cluster::bootstrapped(),
+            ["at", version] => Cluster::at_version(ClusterVersion(version.parse().unwrap())),
+            _ => panic!("{at:?} names no version"),
+        }
+    }
+
+    fn pass_reporting(&mut self, time: Duration, do_stores_obey: bool) {
+        for _ in 0..time.as_secs() {
+            self.bench.pass(Duration::from_secs(1), &mut self.group);
+            self.report_all();
+            if do_stores_obey {
+                self.follow_orders();
+                self.obey_all();
+            }
+        }
     }
 
     fn query(&mut self, words: &[&str]) -> Output {
