@@ -69,6 +69,13 @@ impl<'a> Handler<'a> for Raise<'a> {
             codec::put_range(closed, &mut row);
         }
         if self.least_owner > 0 && round.get(engine, &key)?.is_none_or(|old| row[..] > old[..]) {
+            // The restore's versions commit while the range is closed, so a snapshot of that time would have only some of them.
+            if self.closed.is_none()
+                && let Some(reopened) = Fence::read(scope.region_id, |key| round.get(engine, key))?.closed
+                && reopened.overlaps(scope.range)
+            {
+                txn::raise_safe_point(Timestamp(self.least_owner - 1), Some(reopened), scope, engine, round)?;
+            }
             round.batch_mut().put(&[&key], &[&row]);
         }
         Ok(Outcome::Done)

@@ -71,6 +71,16 @@ fn only_the_owner_of_a_restore_ends_older_transactions_and_from_version_4_on() {
 }
 
 #[test]
+fn a_transaction_that_began_while_its_range_was_closed_reads_none_of_it() {
+    let (mut cluster, range) = (known(Cluster::with_stores(1)), KeyRange::new(key("a"), key("m")));
+    submit(&mut cluster, RegionId::FIRST, close(&range, 50));
+    submit(&mut cluster, RegionId::FIRST, Command::Fence { range, least_owner: 71, closed: None }.into());
+    for (name, ts, is_served) in [("b", 60, false), ("b", 71, true), ("n", 60, true)] {
+        assert_eq!(cluster.read(FIRST, get(name, ts)).is_ok(), is_served, "{name} at {ts}");
+    }
+}
+
+#[test]
 fn a_merge_with_restored_regions_leaves_other_keys_their_history() {
     let mut cluster = known(two_regions(STORES[1]));
     for (region_id, start, end, owner) in [(RegionId::FIRST, "c", "d", 50), (CHILD, "x", "y", 70)] {
