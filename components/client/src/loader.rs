@@ -71,7 +71,7 @@ impl Loader {
         Ok(txn::end_transaction(&self.0, range, start_ts).await?)
     }
 
-    /// Ends the locks among `keys` whose key or primary lies in `part`. Their transactions are rolled back, unless they are committed.
+    /// Ends the locks among `keys` that may depend on `part`. Their transactions are rolled back, unless they are committed.
     pub async fn end_locks(&self, keys: KeyRange, part: &KeyRange) -> Result<()> {
         Ok(txn::end_dependent(&self.0, keys, part).await?)
     }

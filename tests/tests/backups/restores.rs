@@ -158,24 +158,36 @@ async fn bad_input_is_named() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_committed_key_outside_the_range_outlives_the_restore_of_its_primary() -> Result<()> {
+    restore_half_a_transaction(false).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_asynchronous_commit_outlives_the_restore_of_its_secondary() -> Result<()> {
+    restore_half_a_transaction(true).await
+}
+
+async fn restore_half_a_transaction(is_async: bool) -> Result<()> {
     let cluster =
         Cluster::start(Options { stores: 1, keys: client::KeyMode::Txn, ..Options::default() }).await?;
     let (client, repository) = (cluster.client().await?, repository_of(&cluster));
     client.put("user/a", "saved").await?;
     cluster.sheaf(&format!("backup create {repository}"), 0).await?;
 
-    // The client dies after the commit of its primary.
-    let ([primary, other], start_ts) =
+    // The client dies after the commit of its key in the range.
+    let ([inside, outside], start_ts) =
         ([b"user/a", b"zoo/aa"].map(|key| encode_key(key)), client.timestamp().await?);
-    let mutations = [primary.clone(), other].map(|key| Mutation {
+    let mutations = [inside.clone(), outside.clone()].map(|key| Mutation {
         key,
         value: "committed".into(),
         ..Mutation::default()
     });
+    let (primary, secondaries) =
+        if is_async { (outside, vec![inside.clone()]) } else { (inside.clone(), Vec::new()) };
+    let (mutations, ttl_ms) = (mutations.into(), 600_000);
     let prewrite =
-        Prewrite { mutations: mutations.into(), primary: primary.clone(), start_ts, ..Prewrite::default() };
+        Prewrite { mutations, primary, start_ts, ttl_ms, is_async, secondaries, ..Prewrite::default() };
     step(&client, TxnCommand::Prewrite(prewrite)).await?;
-    let commit = Commit { keys: vec![primary], start_ts, commit_ts: client.timestamp().await? };
+    let commit = Commit { keys: vec![inside], start_ts, commit_ts: client.timestamp().await? };
     assert_eq!(step(&client, TxnCommand::Commit(commit)).await?, TxnOutcome::Done);
 
     cluster.sheaf(&format!("backup restore {repository} --prefix user/ --replace --yes"), 0).await?;

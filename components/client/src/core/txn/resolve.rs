@@ -102,12 +102,14 @@ pub async fn end_transaction(
     Ok(count)
 }
 
-/// Ends the locks among `keys` whose key or primary lies in `part`, whatever their TTL.
+/// Ends the locks among `keys` whose outcome the keys of `part` may decide, whatever their TTL. An asynchronous commit
+/// depends on all its keys, and a scan of locks does not name them.
 #[cfg(feature = "grpc")]
 pub(crate) async fn end_dependent(cluster: &impl Cluster, keys: KeyRange, part: &KeyRange) -> TxnResult<()> {
     let (mut rest, ts) = (Some(keys), cluster.timestamp().await?);
     while let Some(mut locks) = next_locks(cluster, &mut rest, ts).await? {
-        locks.retain(|lock| part.contains_key(&lock.key) || part.contains_key(&lock.primary));
+        locks
+            .retain(|lock| lock.is_async || part.contains_key(&lock.key) || part.contains_key(&lock.primary));
         end_now(cluster, locks).await?;
     }
     Ok(())
