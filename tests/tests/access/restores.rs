@@ -50,6 +50,27 @@ async fn a_restore_keeps_callers_revoked_and_limited_and_locks_out_no_operator_o
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_restore_of_some_keys_opens_no_others() -> Result<()> {
+    let (source, target) = (start(1).await?, start(1).await?);
+    source.client().await?.put("shop/a", "own").await?;
+    target.client().await?.put("card", "secret").await?;
+    for change in ["grant reader client", "grant client client --prefix shop/"] {
+        let line = format!("role {change} --yes");
+        eventually(change, TIMEOUT, async || source.sheaf(&line, 0).await.map(drop)).await?;
+    }
+    let vault = source.folder().join("vault").display().to_string();
+    source.sheaf(&format!("backup create {vault}"), 0).await?;
+
+    let line = format!("backup restore {vault} --prefix shop/ --yes");
+    let refused = target.sheaf(&line, 5).await?.error;
+    ensure!(refused.contains("beyond the restored keys: reader (client)\n"), "{refused}");
+    target.sheaf("role grant reader reader --yes", 0).await?;
+    eventually("the restore", TIMEOUT, async || target.sheaf(&line, 0).await.map(drop)).await?;
+    check_refused(&target, "client", "card").await?;
+    check_refused(&target, "reader", "card").await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_restore_to_a_time_has_the_revocations_since_its_backup() -> Result<()> {
     let (source, target) = (start(1).await?, start(1).await?);
     let (vault, log) =

@@ -224,6 +224,7 @@ async fn carry_out(args: &Args, cluster: &Cluster, restore: &mut Restore<'_>) ->
     let (id, progress, is_dry_run) = (restore.manifest.id, Progress::default(), args.changing.dry_run);
     let missing = keyspaces::missing(&restore.manifest.origin, &restore.options.range, &cluster.settings)?;
     let roles = Roles::plan(&restore.manifest.origin, &restore.earlier_roles, &cluster.settings)?;
+    roles.check_within(&restore.manifest.origin, &restore.options.range, &cluster.settings)?;
     if args.changing.can_be_agreed()
         && let Err(error) = restore.claim().await?
     {

@@ -7,7 +7,7 @@ use backup::Origin;
 use proto::placement::ChangeSettings;
 use tokio::time::sleep;
 use tonic::Response;
-use types::{AccessRole, ClusterSettings, Rights};
+use types::{AccessRole, ClusterSettings, KeyRange, Rights};
 
 use super::stores::Cluster;
 use crate::{
@@ -65,6 +65,32 @@ impl Roles {
             list.insert(name.clone(), rights);
         }
         Ok(roles)
+    }
+
+    /// Refuses rows that could open another cluster's own keys. A row replaces the rights of a certificate, which may be fewer.
+    pub(super) fn check_within(
+        &self,
+        origin: &Origin,
+        range: &KeyRange,
+        settings: &ClusterSettings,
+    ) -> Result<()> {
+        let is_restored = |prefix: &client::Bytes| {
+            let KeyRange { start_key, end_key } = KeyRange::with_prefix(prefix);
+            let [start_key, end_key] = [start_key, end_key].map(|key| settings.key_mode.stored_bound(key));
+            range.contains_range(&KeyRange { start_key, end_key })
+        };
+        let mut wider = self.installed.clone();
+        wider.retain(|_, it| {
+            it.role.is_some() && (it.prefixes.is_empty() || !it.prefixes.iter().all(is_restored))
+        });
+        let is_partial = *range != KeyRange::ALL && origin.cluster_id != settings.cluster_id.0.to_string();
+        listed(&wider).filter(|_| is_partial).map_or(Ok(()), |rows| {
+            let text =
+                format!("nothing was done: these roles of the backup reach beyond the restored keys: {rows}");
+            Err(Failure::new(Code::Refused, text).hint(
+                "first choose their rights in this cluster, with `sheaf role grant` or `sheaf role revoke`",
+            ))
+        })
     }
 
     /// Returns the line of a restore's plan about roles.
