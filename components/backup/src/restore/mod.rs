@@ -214,6 +214,14 @@ impl<O: Objects, C: Stores + Target> Restore<'_, O, C> {
         let (cluster, copy) = (self.cluster, Transfer::new(self, open, progress));
         let own = take_over(cluster, &self.seen, open).await?;
         let work = async {
+            if cluster.closes_ranges() {
+                // A scan without an end key would reach from other keys into the closed range. A region with a corrupt replica may
+                // refuse to split, and needs the restore most.
+                let bounds = [&open.range.start_key, &open.range.end_key];
+                drop(
+                    cluster.split(bounds.into_iter().filter(|key| !key.is_empty()).cloned().collect()).await,
+                );
+            }
             fence::close(cluster, open, open.owner).await?;
             // Clients could write until now.
             if was_empty && let Some(key) = self.first_key().await? {

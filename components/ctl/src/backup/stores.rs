@@ -478,18 +478,13 @@ impl Target for Cluster {
         if let Some(part) = self.txn_part(&range) {
             if self.closes_ranges() {
                 Box::pin(self.locks_ended.get_or_try_init(|| self.end_locks(&restore.range))).await?;
-            }
-            // Below cluster version 5 the deletion ends older snapshots in whole regions, so other keys must not share them.
-            // Later the split only spares their scans without an end.
-            if range == restore.range && self.version.get().has(Feature::RestoreSafePoints) {
+            } else if range == restore.range && self.version.get().has(Feature::RestoreSafePoints) {
+                // Below cluster version 5 the deletion ends older snapshots in whole regions, so other keys must not share them.
                 let all = self.txn_part(&KeyRange::ALL).unwrap_or_default();
                 let mut bounds = vec![part.start_key.clone(), part.end_key.clone()];
                 bounds.retain(|key| *key != all.start_key && *key != all.end_key);
                 // A region with a corrupt replica may refuse to split, and needs the restore most.
-                if !bounds.is_empty()
-                    && !Box::pin(self.split_at(&bounds)).await.unwrap_or(false)
-                    && !self.closes_ranges()
-                {
+                if !bounds.is_empty() && !Box::pin(self.split_at(&bounds)).await.unwrap_or(false) {
                     print_error(
                         "WARNING: a region at a bound of the range did not split. Older transactions on its other keys fail too.",
                     );
