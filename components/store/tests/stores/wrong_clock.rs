@@ -82,6 +82,23 @@ fn a_store_that_was_cut_off_from_all_others_still_knows_that_its_clock_is_wrong(
 }
 
 #[test]
+fn a_store_whose_clocks_have_stood_still_takes_the_time_of_the_only_other_one() {
+    let mut cluster = with_lock();
+    cluster.kill(THIRD);
+    cluster.pass(WHILE);
+    for _ in 0..200 {
+        cluster.stall(WRONG, Duration::from_millis(100));
+        cluster.parts(WRONG).1.miss(Duration::from_millis(100));
+    }
+    cluster.pass(Duration::from_secs(1));
+    let [right, paused] = [FIRST, WRONG].map(|id| cluster.store(id).now().wall.0);
+    assert!(right.abs_diff(paused) < 500, "{right} and {paused}");
+    assert_eq!(off_clocks(&cluster), [WRONG]);
+    set_ahead(&mut cluster, WRONG, 20_000);
+    check(&mut cluster, &[]);
+}
+
+#[test]
 fn each_of_two_stores_gets_the_time_from_the_other_after_a_restart() {
     for error_ms in [DAY_MS, -DAY_MS, 3_000] {
         let mut cluster = with_lock();

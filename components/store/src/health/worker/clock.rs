@@ -38,6 +38,8 @@ pub(super) struct OtherClocks {
     pub(super) walls_ms: Vec<i64>,
     /// The times that the live ones use, without those that they doubt.
     pub(super) times_ms: Vec<i64>,
+    /// The latest of those times, among the members whose time has ever agreed with this store's.
+    pub(super) latest_ms: Option<i64>,
     pub(super) unheard_count: usize,
     /// True if one of them has a peer of a region of this store.
     pub(super) shares_regions: bool,
@@ -102,7 +104,12 @@ impl WallClock {
         // A jump that no other store confirms may be over in a moment. A clock that jumps once more begins anew.
         let shown = self.unconfirmed.filter(|(shown_ms, _)| are_near(*shown_ms, lead_ms));
         let shown = shown.unwrap_or((lead_ms, now));
-        if is_confirmed || are_near(self.lead_ms, lead_ms) || now.since(shown.1) >= CLOCK_SETTLE {
+        let is_followed = others.latest_ms.is_some_and(|latest_ms| are_near(latest_ms, lead_ms));
+        if is_confirmed
+            || is_followed
+            || are_near(self.lead_ms, lead_ms)
+            || now.since(shown.1) >= CLOCK_SETTLE
+        {
             self.lead_ms = lead_ms;
             self.unconfirmed = None;
         } else {
@@ -143,9 +150,12 @@ impl WallClock {
             // The monotonic clock may have missed a pause, by which the wall clock was then set ahead.
             own_ms
         } else {
+            // Two times that have agreed part when a monotonic clock misses a pause, so the later one is right.
+            let time_ms = others.latest_ms.filter(|it| *it > self.lead_ms && !are_near(*it, self.lead_ms));
+            let time_ms = time_ms.unwrap_or(self.lead_ms);
             // A clock that shows the same time does not drift as the monotonic one does.
             let mut clocks_ms = [own_ms].into_iter().chain(others.walls_ms.iter().copied());
-            clocks_ms.find(|clock_ms| are_near(*clock_ms, self.lead_ms)).unwrap_or(self.lead_ms)
+            clocks_ms.find(|clock_ms| are_near(*clock_ms, time_ms)).unwrap_or(time_ms)
         };
         let unheard_ms = vec![kept_ms; others.unheard_count];
         let (low_ms, high_ms) = middle([&others.walls_ms[..], &unheard_ms, &[own_ms]].concat());
@@ -172,6 +182,7 @@ pub(super) struct HeardClock {
     window_at: Instant,
     /// Its lead over the time that its store uses; `None` while that store doubts its time.
     pub(super) error_ms: Option<i64>,
+    has_agreed: bool,
 }
 
 impl HeardClock {
@@ -182,6 +193,13 @@ impl HeardClock {
     /// Returns the time that its store uses, as a lead.
     pub(super) fn time_ms(&self) -> Option<i64> {
         self.lead_ms()?.checked_sub(self.error_ms?)
+    }
+
+    /// Returns that time, if it is near this store's `own_ms` or has ever been.
+    pub(super) fn agreed_time_ms(&mut self, own_ms: i64) -> Option<i64> {
+        let time_ms = self.time_ms()?;
+        self.has_agreed |= are_near(time_ms, own_ms);
+        self.has_agreed.then_some(time_ms)
     }
 
     /// Takes the lead that a heartbeat shows. Returns whether the other clock has gained on this store's monotonic clock:

@@ -356,11 +356,12 @@ impl Liveness {
     #[expect(clippy::cast_precision_loss, reason = "a gauge of seconds may be rounded")]
     fn judge_clock(&mut self, now: Now) {
         let mut others = OtherClocks::default();
-        for (id, store) in self.stores.iter().filter(|(_, store)| store.is_member) {
+        for (id, store) in self.stores.iter_mut().filter(|(_, store)| store.is_member) {
             others.shares_regions |= self.clock.is_doubted() && self.parts.directory.shares_with(*id);
             if let Some(wall_ms) = store.clock.lead_ms().filter(|_| store.is_live()) {
                 others.walls_ms.push(wall_ms);
                 others.times_ms.extend(store.clock.time_ms());
+                others.latest_ms = others.latest_ms.max(store.clock.agreed_time_ms(self.clock.lead_ms()));
             } else {
                 others.unheard_count += 1;
             }
