@@ -484,7 +484,8 @@ fn check_sound(state: &ViewState) -> Result<()> {
 fn find_route(state: &ViewState, context: &RequestContext, now: Now, parts: &Parts) -> Result<Route> {
     check_sound(state)?;
     if let Some(read) = &context.replica_read
-        && let Some(route) = find_own_route(state, context, read, now.monotonic)?
+        && let Some(route) =
+            find_own_route(state, context, read, parts.config.has_lease_reads.then_some(now.monotonic))?
     {
         return Ok(route);
     }

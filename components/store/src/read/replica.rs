@@ -7,7 +7,7 @@
 //! A client may also bound the age of its answer. A replica then needs an index that its leader has confirmed within the
 //! bound. It measures the age from its own question, on its own clock: a message of the leader may have waited in a
 //! connection, and proves no age. The first read after the bound has passed asks the leader for a new index, and those
-//! behind it use the same.
+//! behind it use the same. That trusts this machine's clock as a lease does, so without `lease_reads` every such read asks.
 //!
 //! A region that sleeps answers reads with a token, and does not wake.
 
@@ -21,11 +21,12 @@ use crate::{
 };
 
 /// Returns the way of a read that this replica can answer by itself. `None`: its leader has to confirm an index.
+/// `now` is `None` if the clock is not trusted.
 pub(super) fn find_own_route(
     state: &ViewState,
     context: &RequestContext,
     read: &ReplicaRead,
-    now: Instant,
+    now: Option<Instant>,
 ) -> Result<Option<Route>> {
     let Some(region) = &state.region else { return Err(Error::NotInitialized(state.region_id)) };
     if *read == ReplicaRead::default() {
@@ -40,7 +41,7 @@ pub(super) fn find_own_route(
         }
     }
     if let Some(staleness_max) = read.staleness_max {
-        let is_recent = |asked_at| now.since(asked_at) <= staleness_max;
+        let is_recent = |asked_at| now.is_some_and(|now| now.since(asked_at) <= staleness_max);
         let Some(confirmed) = state.time.confirmed().filter(|confirmed| is_recent(confirmed.asked_at)) else {
             return Ok(None);
         };
@@ -77,7 +78,7 @@ mod tests {
     fn route(state: &ViewState, read: ReplicaRead) -> String {
         let epoch = state.region.as_ref().map(|region| region.epoch);
         let context = RequestContext { epoch, ..RequestContext::default() };
-        match find_own_route(state, &context, &read, Instant::from_millis(1_000)) {
+        match find_own_route(state, &context, &read, Some(Instant::from_millis(1_000))) {
             Ok(Some(Route::Now(ReadProof::Applied))) => "now".to_owned(),
             Ok(Some(Route::Behind(index, ReadProof::Applied))) => format!("behind {index}"),
             Ok(None) => "ask the leader".to_owned(),

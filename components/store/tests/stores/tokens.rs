@@ -230,7 +230,7 @@ fn a_token_of_the_future_is_refused_after_a_while() {
 
 #[test]
 fn a_read_within_a_bound_asks_the_leader_once_in_that_time() {
-    let mut cluster = three_stores();
+    let mut cluster = Cluster::three_voters_with_leases(types::ClusterVersion::LATEST);
     let bound = ReplicaRead { token: None, staleness_max: Some(Duration::from_secs(1)) };
     let get = |cluster: &mut Cluster| {
         let pending = start_read(cluster, THIRD, RegionId::FIRST, "a", bound);

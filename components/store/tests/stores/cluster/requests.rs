@@ -166,10 +166,19 @@ impl Cluster {
     }
 
     fn start_read_with(&mut self, to: StoreId, query: Query, is_replica_read: bool) -> Pending<Answer> {
-        let (pending, responder) = pending();
         let replica_read = is_replica_read.then(ReplicaRead::default);
         let context =
             RequestContext { region_id: RegionId::FIRST, replica_read, ..RequestContext::default() };
+        self.start_read_in(to, context, query)
+    }
+
+    pub(crate) fn start_read_in(
+        &mut self,
+        to: StoreId,
+        context: RequestContext,
+        query: Query,
+    ) -> Pending<Answer> {
+        let (pending, responder) = pending();
         self.stores[&to].store.read(vec![ReadRequest { context, query, responder }]);
         self.settle();
         pending

@@ -42,6 +42,24 @@ fn a_leader_that_has_paused_with_its_clocks_answers_no_read() {
 }
 
 #[test]
+fn a_follower_that_has_paused_with_its_clocks_exceeds_no_bound_on_staleness() {
+    let mut cluster = fortified();
+    let read = |cluster: &mut Cluster| {
+        let replica_read = Some(types::ReplicaRead { token: None, staleness_max: Some(millis(1_000)) });
+        let context =
+            RequestContext { region_id: RegionId::FIRST, replica_read, ..RequestContext::default() };
+        let pending = cluster.start_read_in(THIRD, context, get("a"));
+        cluster.finish(pending)
+    };
+    assert_eq!(read(&mut cluster), value("1"));
+    cluster.cut(THIRD);
+    assert_eq!(cluster.put(FIRST, "a", "2"), Ok(Outcome::Done));
+    cluster.stall(THIRD, millis(2_000));
+    cluster.parts(THIRD).1.miss(millis(2_000));
+    assert!(read(&mut cluster).is_err());
+}
+
+#[test]
 fn an_answer_to_an_earlier_question_or_run_confirms_nothing() {
     let mut cluster = fortified();
     assert_eq!(cluster.read(FIRST, get("a")), value("1"));
