@@ -7,7 +7,8 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use kv::read::Reading;
+use kv::read::{Progress, Reading};
+use types::memcomparable::separator;
 
 use crate::limits::WAYPOINT_WORK_TIME;
 
@@ -15,8 +16,8 @@ use crate::limits::WAYPOINT_WORK_TIME;
 #[derive(Debug, Default)]
 pub(crate) struct Waypoints {
     keys: Vec<Bytes>,
-    /// The ranges that were left after the last slice.
-    range_count: Option<usize>,
+    /// The place after the last slice.
+    last: Option<Progress>,
     /// The size of the answer at the last key, or at the beginning of the present range ...
     from_bytes: usize,
     /// ... and the time of the read's own slices since then.
@@ -28,16 +29,17 @@ impl Waypoints {
     pub(crate) fn on_slice(&mut self, reading: &Reading, worked: Duration, answer_bytes_max: usize) {
         let Some(progress) = reading.progress() else { return };
         self.worked += worked;
-        let is_same_range =
-            self.range_count.replace(progress.range_count).is_none_or(|count| count == progress.range_count);
+        let last = self.last.as_ref().unwrap_or(&progress);
+        let is_same_range = last.range_count == progress.range_count;
         let is_far = self.worked >= WAYPOINT_WORK_TIME
             || reading.gathered_bytes() - self.from_bytes >= answer_bytes_max / 2;
         if is_far && is_same_range {
-            self.keys.push(progress.key);
+            self.keys.push(separator((&last.key).min(&progress.key), (&last.key).max(&progress.key)));
         }
         if is_far || !is_same_range {
             (self.from_bytes, self.worked) = (reading.gathered_bytes(), Duration::ZERO);
         }
+        self.last = Some(progress);
     }
 
     /// Returns the keys, ascending.

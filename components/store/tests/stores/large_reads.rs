@@ -84,7 +84,7 @@ fn slow_checksum(cluster: &mut Cluster, each: Duration, slices_max: u64) -> Resu
 #[test]
 fn a_scan_that_outgrows_an_answer_has_its_region_split_so_that_the_next_attempt_fits() {
     for (is_reverse, key, region_id, pair_count) in
-        [(false, "16", RegionId::FIRST, 16), (true, "23", CHILD, 17)]
+        [(false, "16", RegionId::FIRST, 16), (true, "27", CHILD, 13)]
     {
         let mut cluster = filled();
         let refused = count(cluster.read(FIRST, scan(is_reverse)));
