@@ -192,10 +192,16 @@ impl Ledger {
         account.paced_sixteenths().map_or(self.limit_bytes, part)
     }
 
+    /// Returns the part of that which a single reservation takes. A slow upload leaves half to the writes of its own host.
+    #[must_use]
+    pub fn single_part_bytes(&self, account: Account) -> u64 {
+        self.client_part_bytes(account) / if account == Account::Requests { 2 } else { 1 }
+    }
+
     /// Returns the size above which a request or an answer never fits.
     #[must_use]
     pub fn single_bytes_max(&self, account: Account) -> u64 {
-        self.client_part_bytes(account) + self.sixteenths(EXCESS_SIXTEENTHS)
+        self.single_part_bytes(account) + self.sixteenths(EXCESS_SIXTEENTHS)
     }
 
     /// Returns the size for the slices of a long task: the wanted one, or less if the limit is small.
@@ -284,7 +290,7 @@ impl Ledger {
     /// them, and its bound.
     fn sums(&self, account: Account, below_bytes: u64, bytes: u64) -> [(&AtomicU64, u64, u64); 3] {
         let (own, within_bytes, excess_bytes) = account.paced_sixteenths().map_or((0, 0, 0), |own| {
-            let within_bytes = bytes.min(self.client_part_bytes(account).saturating_sub(below_bytes));
+            let within_bytes = bytes.min(self.single_part_bytes(account).saturating_sub(below_bytes));
             (own, within_bytes, bytes - within_bytes)
         });
         [
@@ -462,7 +468,7 @@ mod tests {
         assert_eq!(fill(&ledger, Account::Answers).len(), 50);
         large.shrink_to(100);
         assert_eq!(fill(&ledger, Account::Answers).len(), 100);
-        assert!(ledger.reserve(Account::Requests, 400).is_some(), "its excess is given back");
+        assert!(ledger.reserve(Account::Requests, 350).is_some(), "its excess is given back");
         drop(large);
         assert_eq!((ledger.reserved_bytes(), ledger.account_bytes(Account::Answers)), (0, 0));
     }

@@ -9,6 +9,7 @@ use std::sync::{
     atomic::{AtomicU64, AtomicUsize, Ordering},
 };
 
+use parking_lot::Mutex;
 use store::{Account, Ledger, Reservation};
 
 use super::STREAM_WINDOW_BYTES;
@@ -30,7 +31,8 @@ const LEDGER_PART: u64 = 8;
 pub(crate) struct ConnectionMemory {
     ledger: LedgerSlot,
     own_bytes: AtomicUsize,
-    reserved_bytes: AtomicU64,
+    /// For requests, and for answers.
+    reserved_bytes: Mutex<[u64; 2]>,
     pub(crate) usage: Arc<Usage>,
 }
 
@@ -53,7 +55,7 @@ pub(crate) struct HeldBytes {
 
 impl ConnectionMemory {
     pub(super) fn new(ledger: LedgerSlot, usage: Arc<Usage>) -> Arc<ConnectionMemory> {
-        let (own_bytes, reserved_bytes) = (AtomicUsize::new(0), AtomicU64::new(0));
+        let (own_bytes, reserved_bytes) = (AtomicUsize::new(0), Mutex::default());
         Arc::new(ConnectionMemory { ledger, own_bytes, reserved_bytes, usage })
     }
 
@@ -76,21 +78,27 @@ impl ConnectionMemory {
     }
 
     /// Counts bytes before their reservation. Returns `false` if the connection or its host would exceed its part.
-    fn take_parts(&self, ledger: &Ledger, account: Account, bytes: u64) -> bool {
-        if !add_within(&self.reserved_bytes, bytes, ledger.limit_bytes() / LEDGER_PART) {
-            return false;
-        }
-        let host_max = ledger.client_part_bytes(account);
-        let is_taken = add_within(self.usage.host.reserved(account), bytes, host_max);
-        if !is_taken {
-            self.reserved_bytes.fetch_sub(bytes, Ordering::AcqRel);
-        }
+    /// `held_bytes` are those of the reservation that grows.
+    fn take_parts(&self, ledger: &Ledger, account: Account, held_bytes: u64, bytes: u64) -> bool {
+        let (part, mut reserved) = (ledger.single_part_bytes(account), self.reserved_bytes.lock());
+        let (all, own) =
+            (reserved.iter().sum::<u64>(), &mut reserved[usize::from(account == Account::Answers)]);
+        // The host does not pay for the excess of a single request, or one slow upload would stop its other clients.
+        let charge = (*own + bytes).min(part) - (*own).min(part);
+        let fits = *own == held_bytes || *own + bytes <= part;
+        let is_taken = (all == 0 || (all + bytes <= ledger.limit_bytes() / LEDGER_PART && fits))
+            && add_within(self.usage.host.reserved(account), charge, ledger.client_part_bytes(account));
+        *own += if is_taken { bytes } else { 0 };
         is_taken
     }
 
     fn release_parts(&self, account: Account, bytes: u64) {
-        self.reserved_bytes.fetch_sub(bytes, Ordering::AcqRel);
-        self.usage.host.reserved(account).fetch_sub(bytes, Ordering::AcqRel);
+        let Some(ledger) = self.ledger.get() else { return };
+        let (part, mut reserved) = (ledger.single_part_bytes(account), self.reserved_bytes.lock());
+        let own = &mut reserved[usize::from(account == Account::Answers)];
+        let charge = (*own).min(part) - (*own - bytes).min(part);
+        *own -= bytes;
+        self.usage.host.reserved(account).fetch_sub(charge, Ordering::AcqRel);
     }
 }
 
@@ -130,7 +138,8 @@ impl HeldBytes {
             return true;
         }
         let Some(ledger) = self.memory.ledger.get() else { return true };
-        if !self.memory.take_parts(ledger, self.account, bytes as u64) {
+        let held_bytes = self.reservation.as_ref().map_or(0, Reservation::bytes);
+        if !self.memory.take_parts(ledger, self.account, held_bytes, bytes as u64) {
             return false;
         }
         let is_reserved = self.reservation.get_or_insert_with(|| ledger.empty(self.account)).grow(bytes);
@@ -234,8 +243,22 @@ mod tests {
         assert!(small.grow(1));
         drop((first, second, small));
         assert_eq!(ledger.reserved_bytes(), 0);
-        assert_eq!(greedy.reserved_bytes.load(Ordering::Acquire), 0);
+        assert_eq!(*greedy.reserved_bytes.lock(), [0; 2]);
         assert_eq!(greedy.own_bytes.load(Ordering::Acquire), 0);
+    }
+
+    #[test]
+    fn the_slow_uploads_of_a_connection_leave_memory_to_its_host_and_to_others() {
+        for upload_mib in [1, 3, 8, 28] {
+            let far = ConnectionMemory::for_tests(64 << 20);
+            let host = Arc::default();
+            let [slow, near] = [0, 1]
+                .map(|at| ConnectionMemory::new(Arc::clone(&far.ledger), Usage::new(Arc::clone(&host), at)));
+            let mut uploads = [(); 9].map(|()| slow.hold(Account::Requests));
+            assert!(uploads.iter_mut().map(|it| usize::from(it.grow(upload_mib << 20))).sum::<usize>() > 0);
+            let mut writes = [near, far].map(|it| it.hold(Account::Requests));
+            assert!(writes.iter_mut().all(|it| it.grow(4 << 20)), "beside uploads of {upload_mib} MiB");
+        }
     }
 
     #[test]
