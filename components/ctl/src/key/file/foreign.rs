@@ -1,5 +1,5 @@
-//! The objects that etcd and Consul export, in the fields of Sheaf. Both write Base64 without saying so, and each is known by a
-//! field that only it has. What Sheaf cannot keep is refused, and not dropped.
+//! The objects that etcd and Consul export, in the fields of Sheaf. Both write Base64 without saying so, and each is known by its
+//! envelope and a field that only it has. What Sheaf cannot keep is refused, and not dropped.
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use serde_json::Value;
@@ -15,14 +15,17 @@ const CONSUL_COUNTERS: [&str; 3] = ["CreateIndex", "ModifyIndex", "LockIndex"];
 pub(super) struct Foreign {
     /// True if the last answer says that its range has more keys.
     pub(super) has_more: bool,
+    /// True if an answer has counted keys, and if one has had a list of them.
+    pub(super) has_count: bool,
+    pub(super) has_list: bool,
     /// True if any pair had a value; `None` before the first pair.
     has_values: Option<bool>,
 }
 
 impl Foreign {
-    /// Returns an object with the fields of Sheaf. That of any other source stays as it is.
-    pub(super) fn translate(&mut self, mut object: Members) -> Result<Members, String> {
-        if object.find("create_revision").is_some() && object.find("mod_revision").is_some() {
+    /// Returns an object of a list with the fields of Sheaf. That of any other source stays as it is.
+    pub(super) fn translate(&mut self, mut object: Members, is_in_answer: bool) -> Result<Members, String> {
+        if is_in_answer && object.find("create_revision").is_some() && object.find("mod_revision").is_some() {
             let remedy =
                 "leave such keys out with jq 'del(.kvs[] | select(.lease))', or put a ttl in its place";
             object.remove_unset("lease").map_err(|()| {
@@ -30,7 +33,7 @@ impl Foreign {
             })?;
             object.remove(&ETCD_COUNTERS);
             *self.has_values.get_or_insert(false) |= object.find("value").is_some();
-        } else if object.find("flags").is_some_and(Value::is_u64) {
+        } else if !is_in_answer && object.find("flags").is_some_and(Value::is_u64) {
             object.remove_unset("flags").map_err(|()| {
                 format!(
                     "{} has flags of Consul, which Sheaf cannot keep: set them to 0",
@@ -61,6 +64,8 @@ impl Foreign {
     pub(super) fn check_complete(&self) -> Result<(), &'static str> {
         if self.has_more {
             Err("etcd has more keys than the file: export them without --limit, or append the other pages")
+        } else if self.has_count && !self.has_list {
+            Err("etcd has only counted its keys: export them without --count-only")
         } else if self.has_values == Some(false) {
             Err("no key of etcd has a value: export them without --keys-only, or give one the value \"\"")
         } else {

@@ -16,7 +16,7 @@ use types::StoredPair;
 
 use super::{
     Fields, Flaw, expiry_text,
-    fields::{EXPIRES_AT, NAMES, TTL, place_of, unix_time},
+    fields::{ENCODING, EXPIRES_AT, NAMES, TTL, VALUE, place_of, unix_time},
     foreign::Foreign,
     is_blank, is_comment, quoted,
 };
@@ -56,7 +56,9 @@ struct Line {
 pub(super) fn write(sink: &mut impl Write, pair: &StoredPair) -> io::Result<()> {
     let (key, value, encoding) = match (str::from_utf8(&pair.key), str::from_utf8(&pair.value)) {
         (Ok(""), _) => (String::new(), KeyFormat::Text.show(&pair.value), Some("escaped")),
-        (Ok(key), Ok(value)) => (key.to_owned(), value.to_owned(), None),
+        (Ok(key), Ok(value)) => {
+            (key.to_owned(), value.to_owned(), [key, value].into_iter().any(is_of_database).then_some("text"))
+        }
         (Err(_), _) | (_, Err(_)) => {
             (STANDARD.encode(&pair.key), STANDARD.encode(&pair.value), Some("base64"))
         }
@@ -102,8 +104,11 @@ impl JsonReader {
                     (self.at, self.is_in_answer, self.foreign.has_more) = (self.at + 1, true, false);
                 }
                 (Some(_), ..) => {
-                    let object = self.parse(lines)?;
-                    let fields = self.foreign.translate(object).and_then(fields);
+                    let mut object = Ok(self.parse(lines)?);
+                    if self.is_in_list {
+                        object = object.and_then(|object| self.foreign.translate(object, self.is_in_answer));
+                    }
+                    let fields = object.and_then(fields);
                     return fields.map(|fields| Some((line, fields))).map_err(|cause| flaw(&cause));
                 }
             }
@@ -147,7 +152,9 @@ impl JsonReader {
         if name != "kvs" {
             let value: Value = self.parse(lines)?;
             self.foreign.has_more |= name == "more" && value == true;
+            self.foreign.has_count |= name == "count" && value != 0 && value != "0";
         }
+        self.foreign.has_list |= name == "kvs";
         Ok(())
     }
 
@@ -208,7 +215,19 @@ fn fields(Members(members): Members) -> Result<Fields, String> {
             }
         };
     }
-    Ok(fields)
+    match fields[..=VALUE].iter().flatten().find(|text| is_of_database(text)) {
+        Some(text) if fields[ENCODING].is_none() => Err(format!(
+            "{} may be bytes as a database prints them: add an encoding, such as hex or text",
+            quoted(text)
+        )),
+        Some(_) | None => Ok(fields),
+    }
+}
+
+/// Returns whether a text is a binary string in the JSON of PostgreSQL or MySQL.
+fn is_of_database(text: &str) -> bool {
+    let is_hex = |digits: &str| digits.len() >= 4 && digits.bytes().all(|digit| digit.is_ascii_hexdigit());
+    text.strip_prefix(r"\x").is_some_and(is_hex) || text.starts_with("base64:type")
 }
 
 impl<'de> Deserialize<'de> for Members {

@@ -331,6 +331,23 @@ fn the_exports_of_etcd_and_consul_are_read() {
 }
 
 #[test]
+fn json_that_only_resembles_an_export_or_lacks_its_data_is_refused() {
+    for file in [
+        r#"{"key":"user1234","value":"12345678","flags":0}"#,
+        r#"[{"key":"user1234","value":"12345678","create_revision":1,"mod_revision":1}]"#,
+        r#"{"header":{"revision":5},"count":3}"#,
+        r#"{"key":"a","value":"\\x6170"}"#,
+        r#"{"key":"base64:type15:YXA=","value":"a"}"#,
+    ] {
+        assert!(read(file.as_bytes()).is_err(), "{file}");
+    }
+    let (pair, mut line) =
+        (StoredPair { key: "a".into(), value: r"\x6170".into(), expires: None }, Vec::new());
+    jsonl::write(&mut line, &pair).unwrap();
+    assert_eq!(RowReader::new(&line[..], None).unwrap().read().unwrap().unwrap().pair, pair);
+}
+
+#[test]
 fn a_line_of_json_may_be_longer_than_any_row() {
     // One of the two files has its line cut inside a character.
     for indent in ["", " "] {
