@@ -28,6 +28,8 @@ x-store-environment: &store-environment
   SHEAF_STORE_CERTS: /etc/sheaf/certs
   SHEAF_CLUSTER: 127.0.0.1:20160
   SHEAF_CERTS: /etc/sheaf/certs
+  # The containers have different names, and would count as different machines.
+  SHEAF_LABELS: host=compose
   # A change would restart all stores at once, so this does not follow their number. Raise it if you keep more than three.
   SHEAF_STORES_PER_MACHINE: "3"
 
