@@ -110,15 +110,21 @@ async fn keyspaces_are_restored_only_into_keyspaces() -> Result<()> {
         put(key, "new").await?;
     }
     cluster.sheaf(&format!(r"backup restore {repository} --prefix r\x00\x00\x01 --replace --yes"), 0).await?;
-    let scan = kv::RawScanRequest {
-        context,
-        start_key: "r\0\0\0".into(),
-        end_key: "s".into(),
-        limit: 9,
-        ..Default::default()
-    };
-    let pairs = store.clone().raw_scan(scan).await?.into_inner().kvs;
-    assert_eq!(pairs.iter().map(|pair| &pair.value).collect::<Vec<_>>(), ["old", "new"]);
+    // The restore has split at the bounds of its range.
+    let mut values = Vec::new();
+    for start_key in ["r\0\0\0", "r\0\0\x01", "r\0\0\x02"] {
+        let region = cluster.client().await?.find_region(encode_key(start_key.as_bytes())).await?;
+        let scan = kv::RawScanRequest {
+            context: Some(kv::Context { api_version: 2, ..tests::region_context(&region) }),
+            start_key: start_key.into(),
+            end_key: "s".into(),
+            limit: 9,
+            ..Default::default()
+        };
+        values
+            .extend(store.clone().raw_scan(scan).await?.into_inner().kvs.into_iter().map(|pair| pair.value));
+    }
+    assert_eq!(values, ["old", "new"]);
 
     let refused = start(1).await?.sheaf(&format!("backup restore {repository} --yes"), 5).await?;
     ensure!(refused.error.contains("--keys keyspaces"), "{refused:?}");
