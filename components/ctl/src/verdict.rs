@@ -98,7 +98,11 @@ fn outage(status: &ClusterStatusResponse) -> Option<Judgement> {
         return found("no-majority", lost, text, "sheaf region list --problem no-majority");
     }
     if unwritable > 0 {
-        let text = format!("{} cannot be written.{}{link}", regions(unwritable), faults(status));
+        let mut text = format!("{} cannot be written.{}{link}", regions(unwritable), faults(status));
+        // Without placement, a replica whose log has diverged still counts towards a majority.
+        if status.is_from_memory && status.stores.iter().any(|store| !store.is_alive) {
+            text += &format!("\nStart the stores that are down.\n{RECOVERY}");
+        }
         return found("no-writes", unwritable, text, "sheaf region list --problem no-writes");
     }
     if group_has(RegionProblem::NoWrites) {
@@ -266,6 +270,16 @@ pub(crate) mod tests {
         let codes: Vec<_> = findings(status).into_iter().map(code).collect();
         assert!(codes.iter().all(|code| explain(code).is_ok()), "{codes:?}");
         codes
+    }
+
+    #[test]
+    fn a_recovery_is_advised_while_placement_is_silent_and_a_store_is_down() {
+        let mut status =
+            ClusterStatusResponse { regions_without_writes_count: 1, is_from_memory: true, ..whole() };
+        let is_advised = |status: &_| outage(status).is_some_and(|it| it.text.contains(RECOVERY));
+        assert!(!is_advised(&status));
+        status.stores[1].is_alive = false;
+        assert!(is_advised(&status));
     }
 
     #[test]
