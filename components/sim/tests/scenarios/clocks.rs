@@ -118,8 +118,9 @@ fn a_leader_stands_still_with_both_clocks() -> Result<(), Violation> {
     for seed in SEEDS {
         let mut scene = begin(seed)?;
         let host = leader(&scene, RegionId::FIRST).expect("the region is led");
-        write_while_it_stands_still(&mut scene, host)?;
+        // Heartbeats that wait for it would reveal the pause.
         set_cut_off(&mut scene, host, true);
+        write_while_it_stands_still(&mut scene, host)?;
         assert!(!reads_stale(&mut scene, host)?, "seed {seed}");
         recover(&mut scene)?;
     }
