@@ -192,7 +192,8 @@ fn read_of(region: &Region) -> CallBody {
     CallBody::Read(context, Query::Get { key: key_in(region) })
 }
 
-/// Returns a key of a region that never has a value.
+/// Returns a key of a region that never has a value, or else the region's only key.
 fn key_in(region: &Region) -> Bytes {
-    [&region.range.start_key[..], b"\0"].concat().into()
+    let second = Bytes::from([&region.range.start_key[..], b"\0"].concat());
+    if region.range.contains_key(&second) { second } else { region.range.start_key.clone() }
 }
