@@ -112,17 +112,12 @@ fn check_expiry(
     Ok(())
 }
 
-/// The old leader goes on as if no time had passed, with the reads that have waited for it.
+/// The old leader goes on as if no time had passed. It is cut off, because heartbeats that wait for it would reveal the pause.
 #[test]
 fn a_leader_stands_still_with_both_clocks() -> Result<(), Violation> {
     for seed in SEEDS {
-        let mut scene = begin(seed)?;
-        let host = leader(&scene, RegionId::FIRST).expect("the region is led");
-        // Heartbeats that wait for it would reveal the pause.
-        set_cut_off(&mut scene, host, true);
-        write_while_it_stands_still(&mut scene, host)?;
+        let (mut scene, host) = write_while_a_leader_stands_still(seed, store::Config::default(), true)?;
         assert!(!reads_stale(&mut scene, host)?, "seed {seed}");
-        recover(&mut scene)?;
     }
     Ok(())
 }
@@ -133,17 +128,7 @@ fn a_leader_stands_still_with_both_clocks() -> Result<(), Violation> {
 fn a_lease_that_stood_still_ends_with_the_next_heartbeat_or_with_its_time() -> Result<(), Violation> {
     for (seed, is_cut_off) in SEEDS.flat_map(|seed| [(seed, false), (seed, true)]) {
         let config = store::Config { has_lease_reads: true, ..store::Config::default() };
-        let mut scene = begin_in(machines(seed, HOST_COUNT, config), seed, 1)?;
-        scene.clients.stop();
-        // The lease of the placement group has the same gap, and the operator would notice it in its timestamps.
-        while leader(&scene, RegionId::FIRST) == leader(&scene, RegionId::PLACEMENT) {
-            scene.operator.transfer(&mut scene.world, RegionId::FIRST);
-            pass(&mut scene, Duration::from_millis(200))?;
-        }
-        put(&mut scene, &Bytes::from("before"), 0)?;
-        let host = leader(&scene, RegionId::FIRST).expect("the region is led");
-        set_cut_off(&mut scene, host, is_cut_off);
-        write_while_it_stands_still(&mut scene, host)?;
+        let (mut scene, host) = write_while_a_leader_stands_still(seed, config, is_cut_off)?;
         if is_cut_off {
             assert!(reads_stale(&mut scene, host)?, "seed {seed}: the leader had no lease");
             pass(&mut scene, raft::LEASE)?;
@@ -156,13 +141,27 @@ fn a_lease_that_stood_still_ends_with_the_next_heartbeat_or_with_its_time() -> R
     Ok(())
 }
 
-/// Pauses a leader with both of its clocks, and lets the next leader write [`MEANWHILE`] during the pause.
-fn write_while_it_stands_still(scene: &mut Scene, host: HostId) -> Result<(), Violation> {
+/// Pauses a leader with both of its clocks, and lets the next leader write [`MEANWHILE`] during the pause. Returns the old one.
+fn write_while_a_leader_stands_still(
+    seed: u64,
+    config: store::Config,
+    is_cut_off: bool,
+) -> Result<(Scene, HostId), Violation> {
+    let mut scene = begin_in(machines(seed, HOST_COUNT, config), seed, 1)?;
+    scene.clients.stop();
+    // The lease of the placement group has the same gap, and the operator would notice it in its timestamps.
+    while leader(&scene, RegionId::FIRST) == leader(&scene, RegionId::PLACEMENT) {
+        scene.operator.transfer(&mut scene.world, RegionId::FIRST);
+        pass(&mut scene, Duration::from_millis(200))?;
+    }
+    put(&mut scene, &Bytes::from("before"), 0)?;
+    let host = leader(&scene, RegionId::FIRST).expect("the region is led");
+    set_cut_off(&mut scene, host, is_cut_off);
     scene.world.pause(host, Duration::from_secs(3), Some(Clocks::Both));
-    replace_leader(scene, host)?;
-    put(scene, &MEANWHILE, 0)?;
+    replace_leader(&mut scene, host)?;
+    put(&mut scene, &MEANWHILE, 0)?;
     assert!(!scene.world.is_awake(host), "the pause has ended too early");
-    Ok(())
+    Ok((scene, host))
 }
 
 /// Returns whether a store answers that [`MEANWHILE`] does not exist. Otherwise it must refuse the read.
