@@ -172,3 +172,13 @@ fn iso_8601(text: &str) -> Option<String> {
 fn plain(name: &str) -> String {
     name.to_lowercase().replace(|letter| is_blank(letter) || "_-.:()[]#\"'`".contains(letter), "")
 }
+
+/// Returns whether a text is a binary string as PostgreSQL prints it, or the JSON of MySQL.
+pub(super) fn is_of_database(text: &str) -> bool {
+    is_hex_behind(r"\x", text) || text.starts_with("base64:type")
+}
+
+pub(super) fn is_hex_behind(prefix: &str, text: &str) -> bool {
+    let is_hex = |digits: &str| digits.len() >= 4 && digits.bytes().all(|digit| digit.is_ascii_hexdigit());
+    text.strip_prefix(prefix).is_some_and(is_hex)
+}

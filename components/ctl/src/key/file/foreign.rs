@@ -13,13 +13,23 @@ const CONSUL_COUNTERS: [&str; 3] = ["CreateIndex", "ModifyIndex", "LockIndex"];
 /// The signs that a file of etcd lacks data, which show only at its end.
 #[derive(Default)]
 pub(super) struct Foreign {
-    /// True if the last answer says that its range has more keys.
-    pub(super) has_more: bool,
+    pub(super) answer: Answer,
+    /// The keys of its range that the last answer has left to the next page.
+    left_count: Option<u64>,
     /// True if an answer has counted keys, and if one has had a list of them.
-    pub(super) has_count: bool,
+    has_count: bool,
     pub(super) has_list: bool,
     /// True if any pair had a value; `None` before the first pair.
     has_values: Option<bool>,
+}
+
+/// The answer of etcd that is being read.
+#[derive(Default)]
+pub(super) struct Answer {
+    /// The keys of its range, and whether it lacks some of them.
+    pub(super) count: u64,
+    pub(super) has_more: bool,
+    pair_count: u64,
 }
 
 impl Foreign {
@@ -32,6 +42,7 @@ impl Foreign {
                 format!("{} has a lease, whose end is not in the file: {remedy}", object.named_key(true))
             })?;
             object.remove(&ETCD_COUNTERS);
+            self.answer.pair_count += 1;
             *self.has_values.get_or_insert(false) |= object.find("value").is_some();
         } else if !is_in_answer && object.find("flags").is_some_and(Value::is_u64) {
             object.remove_unset("flags").map_err(|()| {
@@ -61,8 +72,19 @@ impl Foreign {
         Ok(object)
     }
 
+    pub(super) fn end_answer(&mut self) -> Result<(), &'static str> {
+        let Answer { count, has_more, pair_count } = std::mem::take(&mut self.answer);
+        self.has_count |= count > 0;
+        // A page may begin with the last key of the one before.
+        let goes_on = self.left_count.is_none_or(|left| (left..=left + 1).contains(&count));
+        self.left_count = has_more.then_some(count.saturating_sub(pair_count));
+        goes_on
+            .then_some(())
+            .ok_or("this page of etcd does not continue the one before: export all with one --rev")
+    }
+
     pub(super) fn check_complete(&self) -> Result<(), &'static str> {
-        if self.has_more {
+        if self.left_count.is_some() {
             Err("etcd has more keys than the file: export them without --limit, or append the other pages")
         } else if self.has_count && !self.has_list {
             Err("etcd has only counted its keys: export them without --count-only")

@@ -16,7 +16,7 @@ use types::StoredPair;
 
 use super::{
     Fields, Flaw, expiry_text,
-    fields::{ENCODING, EXPIRES_AT, NAMES, TTL, VALUE, place_of, unix_time},
+    fields::{ENCODING, EXPIRES_AT, NAMES, TTL, VALUE, is_of_database, place_of, unix_time},
     foreign::Foreign,
     is_blank, is_comment, quoted,
 };
@@ -98,10 +98,13 @@ impl JsonReader {
                 (Some('['), false, _) | (Some(']'), true, _) => {
                     (self.at, self.is_in_list) = (self.at + 1, !self.is_in_list);
                 }
-                (Some('}'), false, true) => (self.at, self.is_in_answer) = (self.at + 1, false),
+                (Some('}'), false, true) => {
+                    (self.at, self.is_in_answer) = (self.at + 1, false);
+                    self.foreign.end_answer().map_err(flaw)?;
+                }
                 (Some(_), false, true) => self.read_answer_member(lines)?,
                 (Some('{'), false, false) if self.begins_answer(lines)? => {
-                    (self.at, self.is_in_answer, self.foreign.has_more) = (self.at + 1, true, false);
+                    (self.at, self.is_in_answer) = (self.at + 1, true);
                 }
                 (Some(_), ..) => {
                     let mut object = Ok(self.parse(lines)?);
@@ -151,8 +154,10 @@ impl JsonReader {
         self.at += 1;
         if name != "kvs" {
             let value: Value = self.parse(lines)?;
-            self.foreign.has_more |= name == "more" && value == true;
-            self.foreign.has_count |= name == "count" && value != 0 && value != "0";
+            self.foreign.answer.has_more |= name == "more" && value == true;
+            if name == "count" {
+                self.foreign.answer.count = value.to_string().trim_matches('"').parse().unwrap_or(0);
+            }
         }
         self.foreign.has_list |= name == "kvs";
         Ok(())
@@ -222,12 +227,6 @@ fn fields(Members(members): Members) -> Result<Fields, String> {
         )),
         Some(_) | None => Ok(fields),
     }
-}
-
-/// Returns whether a text is a binary string in the JSON of PostgreSQL or MySQL.
-fn is_of_database(text: &str) -> bool {
-    let is_hex = |digits: &str| digits.len() >= 4 && digits.bytes().all(|digit| digit.is_ascii_hexdigit());
-    text.strip_prefix(r"\x").is_some_and(is_hex) || text.starts_with("base64:type")
 }
 
 impl<'de> Deserialize<'de> for Members {

@@ -245,6 +245,7 @@ fn a_cell_in_doubt_is_refused_unless_it_has_quotes() {
         r"\x6170",
         r"\x",
         r"a\xFF",
+        r"a\000",
         "b'a'",
         "X'61'",
     ] {
@@ -299,6 +300,8 @@ fn a_line_in_doubt_is_refused() {
         ("key,value\na,1\nTotal,1\n", 3, "sum"),
         ("key,value,expires_at,encoding\r\na,#WERT!,,\r\n", 2, "spreadsheet"),
         ("key,value,expires_at,encoding\na,NULL,NULL,NULL\n", 2, "missing"),
+        ("\"key\",\"value\"\n\"a\",\"\\x6170\"\n", 2, "as a database prints"),
+        ("key\tvalue\na\t0x6170\n", 2, "as a database prints"),
         ("PK\x03\x04", 1, ".xlsx"),
     ] {
         let flaw = read(file.as_bytes()).expect_err(file);
@@ -325,6 +328,8 @@ fn the_exports_of_etcd_and_consul_are_read() {
         assert_eq!(read(file.as_bytes()).unwrap_or_else(|flaw| panic!("{file}: {flaw:?}")), clean, "{file}");
     }
     assert_eq!(read(br#"{"header":{"revision":5}}"#).unwrap(), []);
+    let with_a_gap = in_pages.replacen("\"count\":3", "\"count\":9", 1);
+    assert!(read(with_a_gap.as_bytes()).unwrap_err().cause.contains("does not continue"));
     for file in [ETCD, CONSUL] {
         assert!((1..file.len()).all(|len| read(&file.as_bytes()[..len]).is_err()), "{file}");
     }

@@ -3,7 +3,7 @@
 use super::{Cell, CsvReader};
 use crate::key::file::{
     Fields,
-    fields::{ENCODING, KEY, NAMES, NULLS, VALUE, filled, find_place},
+    fields::{ENCODING, KEY, NAMES, NULLS, VALUE, filled, find_place, is_hex_behind, is_of_database},
     is_blank, is_comment, quoted,
 };
 
@@ -108,10 +108,20 @@ impl CsvReader {
         let cell = |place| cells.get(self.header.columns.iter().position(|it| *it == Some(place))?);
         let (Some(key), Some(value)) = (cell(KEY), cell(VALUE)) else { return Ok(()) };
         let delimiter = self.header.delimiter;
-        if filled(cell(ENCODING).map(|cell| &*cell.text)).is_none()
-            && let Some(cell) =
-                [key, value].into_iter().find(|cell| cell.may_have_escapes(delimiter == b'\t'))
-        {
+        let plain =
+            || [key, value].into_iter().filter(|_| filled(cell(ENCODING).map(|it| &*it.text)).is_none());
+        // Below a header in quotes every cell has them, so they say nothing. MySQL's shell writes tabs or bars.
+        let may_be_bytes = |cell: &&Cell| match cell.is_quoted {
+            true => self.header.is_quoted && is_of_database(&cell.text),
+            false => b"\t|".contains(&delimiter) && is_hex_behind("0x", &cell.text),
+        };
+        if let Some(cell) = plain().find(may_be_bytes) {
+            return Err(format!(
+                "{} may be bytes as a database prints them: add a column encoding, such as hex or text",
+                quoted(&cell.text)
+            ));
+        }
+        if let Some(cell) = plain().find(|cell| cell.may_have_escapes(delimiter == b'\t')) {
             return Err(format!(
                 "the backslash in {} may begin an escape: export CSV with a column encoding, such as hex, or put the cell in quotes",
                 quoted(&cell.text)
@@ -210,6 +220,7 @@ impl Cell {
         let is_escape = |rest: &str| {
             let digits = rest.strip_prefix('x').and_then(|rest| rest.get(..2));
             digits.is_some_and(|digits| digits.bytes().all(|digit| digit.is_ascii_hexdigit()))
+                || matches!(rest.as_bytes(), [b'0'..=b'3', b'0'..=b'7', b'0'..=b'7', ..])
                 || (is_between_tabs && rest.starts_with(TAB_ESCAPES))
         };
         let mut rests = self.text.match_indices('\\').map(|(at, _)| &self.text[at + 1..]);
