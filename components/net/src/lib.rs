@@ -35,6 +35,7 @@ pub use self::{
     flaw::Flaw,
     meter::{Meter, limit_buffering},
     pem::{read_key, read_pem},
+    race::check_callees,
     resolver::resolve,
     tls::{Accepted, CA_FILE, CERTIFICATE_FILE, Chain, KEY_FILE, Tls},
 };

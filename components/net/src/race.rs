@@ -7,7 +7,7 @@
 //!
 //! Without TLS an address wins when it accepts the connection, even if its process then says nothing.
 
-use std::{io, net::SocketAddr, time::Duration};
+use std::{io, net::SocketAddr, sync::OnceLock, time::Duration};
 
 use futures::{StreamExt, stream::FuturesUnordered};
 use tokio::{net::TcpStream, time::timeout};
@@ -23,6 +23,8 @@ const STARTS_WITHIN: Duration = Duration::from_millis(250);
 /// The most addresses of a name that are tried. Each attempt takes a file descriptor.
 const ADDRESSES_MAX: usize = 32;
 
+static CALLEE_CHECK: OnceLock<fn(SocketAddr) -> io::Result<()>> = OnceLock::new();
+
 pub(crate) type Connection = (Box<dyn Stream>, Option<Certificate>);
 
 /// The kind of a failed attempt. The caller gets the error of the last kind, so a name counts as refused only if none of its
@@ -36,6 +38,11 @@ enum Failure {
     Unknown,
     /// A process listens, and the handshake has failed.
     Handshake,
+}
+
+/// Lets every later connection of this process pass a check before its first byte. Only the first call counts.
+pub fn check_callees(check: fn(SocketAddr) -> io::Result<()>) {
+    CALLEE_CHECK.get_or_init(|| check);
 }
 
 /// Connects to the first of the addresses of `name` that answers. It fails only when every attempt has failed.
@@ -89,6 +96,7 @@ async fn attempt(
     let forbidden = |error| (Failure::Unknown, io::Error::new(io::ErrorKind::PermissionDenied, error));
     credentials.check(address).map_err(forbidden)?;
     let stream = TcpStream::connect(address).await.map_err(|error| (failure_of(&error), error))?;
+    CALLEE_CHECK.get().map_or(Ok(()), |check| check(address)).map_err(|error| (Failure::Unknown, error))?;
     limit_buffering(&stream).map_err(|error| (Failure::Handshake, error))?;
     match credentials.tls() {
         Some(tls) => Box::pin(tls.connect(name, stream)).await.map_err(|error| (Failure::Handshake, error)),

@@ -19,7 +19,12 @@ pub(crate) fn load_credentials(settings: &Settings) -> Result<Credentials> {
     let refused = |flaw: Flaw| {
         Failure::new(Code::Usage, format!("the store cannot serve TLS at {address}")).because(&flaw)
     };
-    let Some(folder) = &settings.certs else { return Ok(Credentials::plaintext(settings.is_insecure)) };
+    let Some(folder) = &settings.certs else {
+        if !settings.is_insecure {
+            net::check_callees(super::local::check_listener);
+        }
+        return Ok(Credentials::plaintext(settings.is_insecure));
+    };
     Ok(Credentials::Tls(Arc::new(Tls::load_for_store(folder, address).map_err(refused)?)))
 }
 

@@ -1,4 +1,4 @@
-//! The callers of a store without TLS and without `--insecure`: its own user, and root.
+//! The only users with whom a store without TLS and without `--insecure` talks: its own, and root.
 //!
 //! Such a store listens on the loopback interface, so the other end of each connection is a socket of the same kernel. The
 //! store asks for the owner of that socket through `sock_diag(7)`, as `ss` does.
@@ -27,7 +27,8 @@ const LOOPBACK_IFINDEX: u32 = 1;
 const DEFAULT_OVERFLOWUID: u32 = 65_534;
 
 /// The states of a socket that is connected, and may still read: `ESTABLISHED`, `FIN_WAIT1` and `FIN_WAIT2`.
-const CONNECTED_STATES: [u8; 3] = [1, 4, 5];
+const CONNECTED_STATES: &[u8] = &[1, 4, 5];
+const LISTENING_STATES: &[u8] = &[10];
 
 /// The size of `nlmsghdr` with `inet_diag_req_v2`.
 const QUESTION_BYTES: u32 = 72;
@@ -51,7 +52,7 @@ static UNMAPPED_USER: LazyLock<Option<u32>> = LazyLock::new(|| {
 /// Returns the evidence for the caller of an accepted connection. `None`: the caller has left, or the store has no file left to ask.
 pub(crate) fn prove_local_user(stream: &SockRef<'_>) -> Option<Proof> {
     let [own, other] = [stream.local_addr(), stream.peer_addr()].map(|address| address.ok()?.as_socket());
-    let owner = owner_of(other?, own?);
+    let owner = owner_of(other?, own?, CONNECTED_STATES);
     // After a reset, the socket that was found may be a later one with the same port.
     stream.peer_addr().ok()?;
     let own_user = geteuid().as_raw();
@@ -76,8 +77,19 @@ pub(crate) fn prove_local_user(stream: &SockRef<'_>) -> Option<Proof> {
     Some(Proof::OtherUser { name, text })
 }
 
-/// Returns the user who owns the socket that is connected from `source` to `target`; `None` if it is closed.
-fn owner_of(source: SocketAddr, target: SocketAddr) -> io::Result<Option<u32>> {
+/// Refuses a listener of another user, who may have taken the port of a stopped store.
+pub(super) fn check_listener(address: SocketAddr) -> io::Result<()> {
+    // No connection has the port zero, so the kernel finds the listener.
+    let owner = owner_of(address, SocketAddr::new(address.ip(), 0), LISTENING_STATES)?;
+    if owner != *UNMAPPED_USER && owner.is_some_and(|user| [geteuid().as_raw(), 0].contains(&user)) {
+        return Ok(());
+    }
+    let text = "neither the store's user nor root listens there: run all stores as one user, or with --certs";
+    Err(io::Error::new(io::ErrorKind::PermissionDenied, text))
+}
+
+/// Returns the user who owns the socket from `source` to `target`; `None` if it is in none of these states.
+fn owner_of(source: SocketAddr, target: SocketAddr, states: &[u8]) -> io::Result<Option<u32>> {
     // The kernel answers before `send` returns.
     let mut kernel =
         Socket::new(AF_NETLINK.into(), Type::DGRAM.nonblocking(), Some(NETLINK_SOCK_DIAG.into()))?;
@@ -89,7 +101,7 @@ fn owner_of(source: SocketAddr, target: SocketAddr) -> io::Result<Option<u32>> {
         return Err(io::Error::from_raw_os_error(number(ERROR_AT).cast_signed().wrapping_neg()));
     }
     // A closed socket has no inode, and seems to be root's. For one that is gone, the kernel returns any listener at its port.
-    let is_open = number(INODE_AT) != 0 && CONNECTED_STATES.contains(&answer[STATE_AT]);
+    let is_open = number(INODE_AT) != 0 && states.contains(&answer[STATE_AT]);
     Ok(is_open.then(|| number(USER_AT)))
 }
 
@@ -148,6 +160,9 @@ mod tests {
         for (listened, called) in pairs {
             let (caller, accepted) = connect(listened, called);
             assert!(is_served(&accepted), "{called} to {listened}");
+            let listener = TcpListener::bind((listened, 0)).unwrap();
+            let address = SocketAddr::new(called.parse().unwrap(), listener.local_addr().unwrap().port());
+            check_listener(address).unwrap_or_else(|error| panic!("{called} to {listened}: {error}"));
             caller.shutdown(Shutdown::Write).unwrap();
             assert!(is_served(&accepted), "{called} to {listened}, after its last request");
         }
@@ -165,6 +180,6 @@ mod tests {
     fn a_listener_at_the_callers_port_is_not_taken_for_the_caller() {
         let listeners = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
         let [source, target] = listeners.each_ref().map(|listener| listener.local_addr().unwrap());
-        assert_eq!(owner_of(source, target).unwrap(), None);
+        assert_eq!(owner_of(source, target, CONNECTED_STATES).unwrap(), None);
     }
 }

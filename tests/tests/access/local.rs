@@ -64,6 +64,27 @@ async fn another_user_gets_only_the_health_checks_unless_the_store_is_insecure()
     Ok(())
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn another_user_at_the_port_of_a_stopped_store_gets_no_byte_from_the_others() -> Result<()> {
+    let socket = TcpSocket::new_v4()?;
+    if let Err(error) = fchown(&socket, Some(OTHER_USER), None) {
+        println!("this user cannot act as another one: {error}");
+        return Ok(());
+    }
+    let mut cluster = Cluster::start(Options::default()).await?;
+    cluster.settle(3).await?;
+    let address = cluster.addresses()[2].parse()?;
+    cluster.kill(2)?;
+    socket.set_reuseaddr(true)?;
+    socket.bind(address)?;
+    let listener = socket.listen(16)?;
+    for _ in 0..8 {
+        let (mut stream, _) = tokio::time::timeout(TIMEOUT, listener.accept()).await??;
+        ensure!(stream.read(&mut [0]).await? == 0, "a store has spoken");
+    }
+    Ok(())
+}
+
 /// A user namespace shows all users that it does not map under one id. Here that is also the id of the store.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_user_that_the_stores_namespace_cannot_identify_gets_only_the_health_checks() -> Result<()> {
