@@ -12,7 +12,7 @@ use net::Certificate;
 use parking_lot::Mutex;
 use placement::{Bootstrapping, PlacementRequest};
 use proto::raft::{Hello, StoreAddress};
-use store::{Ledger, Store};
+use store::Store;
 use telemetry::{Exporter, Journal};
 use tokio::{
     sync::{Notify, OnceCell, mpsc, oneshot, watch},
@@ -31,6 +31,7 @@ use crate::{
     config::Settings,
     connections::Connections,
     data_dir::DataDir,
+    listener::StoreMemory,
     local_operations::LocalOperations,
     stats::{history::History, sampler::Sampler},
 };
@@ -40,9 +41,6 @@ const OPEN_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The version of this binary.
 pub(crate) const VERSION: &str = env!("CARGO_PKG_VERSION");
-
-/// The store's ledger, once the store runs. Before that, requests are small.
-pub(crate) type LedgerSlot = Arc<OnceLock<Arc<Ledger>>>;
 
 /// The oldest transaction with a lock at the lock resolver's last look, and its age then.
 pub(crate) type OldestLock = Arc<Mutex<Option<(Timestamp, Duration)>>>;
@@ -119,8 +117,8 @@ pub(crate) struct State {
     registration_nonce: OnceLock<u64>,
     running: OnceLock<Arc<Running>>,
     pub(crate) client: Arc<LazyClient>,
-    /// The ledger of the store, once it runs. Connections reserve memory for requests and answers in it.
-    pub(crate) ledger: LedgerSlot,
+    /// Connections reserve memory for requests and answers in it.
+    pub(crate) memory: Arc<StoreMemory>,
     init: mpsc::Sender<InitRequest>,
     /// Notified when a store of a cluster says hello to this process, which belongs to none.
     pub(crate) cluster_seen: Notify,
@@ -199,7 +197,7 @@ impl State {
             registration_nonce: OnceLock::new(),
             running: OnceLock::new(),
             client: Arc::new(client),
-            ledger: LedgerSlot::default(),
+            memory: Arc::default(),
             init,
             cluster_seen: Notify::new(),
             twin_heard: Notify::new(),
@@ -269,7 +267,7 @@ impl State {
     /// Only the first call counts.
     pub(crate) fn set_running(&self, running: Running) {
         let ledger = Arc::clone(running.store.ledger());
-        if self.ledger.set(ledger).is_err() || self.running.set(Arc::new(running)).is_err() {
+        if self.memory.ledger.set(ledger).is_err() || self.running.set(Arc::new(running)).is_err() {
             tracing::error!("the store runs already");
         }
     }

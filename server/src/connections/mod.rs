@@ -32,7 +32,7 @@ use parking_lot::Mutex;
 use proto::admin::ConnectionUse;
 use telemetry::names;
 
-pub(crate) use self::usage::Usage;
+pub(crate) use self::usage::{LastTime, Usage};
 use self::{
     group::{ConnectionId, Group},
     usage::HostMemory,

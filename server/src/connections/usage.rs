@@ -35,7 +35,13 @@ pub(crate) struct HostMemory {
     answer_bytes: AtomicU64,
     /// Its streams that wait for memory. Each may have a full window of unread bytes.
     pub(crate) stalled_count: AtomicU64,
+    /// The last time at which its part had no room for a request.
+    pub(crate) shortage: LastTime,
 }
+
+/// The last time at which something has happened.
+#[derive(Default)]
+pub(crate) struct LastTime(Mutex<Option<tokio::time::Instant>>);
 
 impl Usage {
     pub(crate) fn new(host: Arc<HostMemory>, earlier_count: usize) -> Arc<Usage> {
@@ -83,6 +89,16 @@ impl Usage {
 impl Drop for OpenCall {
     fn drop(&mut self) {
         self.0.call_count.fetch_sub(1, Ordering::AcqRel);
+    }
+}
+
+impl LastTime {
+    pub(crate) fn note(&self) {
+        *self.0.lock() = Some(tokio::time::Instant::now());
+    }
+
+    pub(crate) fn is_within(&self, time: Duration) -> bool {
+        self.0.lock().is_some_and(|at| at.elapsed() < time)
     }
 }
 

@@ -241,14 +241,14 @@ mod tests {
     use futures::{FutureExt, future::poll_fn};
 
     use super::*;
-    use crate::{connections::Usage, state::LedgerSlot};
+    use crate::connections::Usage;
 
     /// Returns an answer of three pieces.
     fn answer(unread: &Arc<Unread>) -> LeavingBody {
         let body = Body::from(vec![7; 3 * PIECE_BYTES_MAX]);
         LeavingBody::new(
             body,
-            ConnectionMemory::new(LedgerSlot::default(), Usage::new(Arc::default(), 0)),
+            ConnectionMemory::new(Arc::default(), Usage::new(Arc::default(), 0)),
             Arc::clone(unread),
             None,
         )

@@ -2,21 +2,21 @@
 //!
 //! Each connection may use a little memory without a reservation, so that small requests pass whatever others do. It reserves more in
 //! the store's ledger, and only a part of that. All connections of one host have a limit too, so that a client cannot take an
-//! account for itself by opening more of them.
+//! account for itself by opening more of them. And slow connections reserve nothing for requests while others lack room.
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicU64, AtomicUsize, Ordering},
+use std::{
+    sync::{
+        Arc, OnceLock,
+        atomic::{AtomicU64, AtomicUsize, Ordering},
+    },
+    time::Duration,
 };
 
 use parking_lot::Mutex;
 use store::{Account, Ledger, Reservation};
 
 use super::STREAM_WINDOW_BYTES;
-use crate::{
-    connections::{OWN_BYTES_MIN, Usage},
-    state::LedgerSlot,
-};
+use crate::connections::{LastTime, OWN_BYTES_MIN, Usage};
 
 /// Bytes that a connection may use without a reservation: a batch of small requests, and its answers.
 const OWN_BYTES_MAX: usize = 256 << 10;
@@ -27,9 +27,25 @@ const LARGE_CONNECTIONS_MAX: usize = 64;
 /// The part of the ledger's limit that one connection may reserve. A single request or answer may take more.
 const LEDGER_PART: u64 = 8;
 
+/// The time for which slow connections yield after another request has found no room. Clients retry within it.
+const SHORTAGE_LIFE: Duration = Duration::from_secs(3);
+
+/// The time for which a connection counts as slow after a slow upload.
+const SLOWNESS_LIFE: Duration = Duration::from_secs(60);
+
+/// The memory that all connections share.
+#[derive(Default)]
+pub(crate) struct StoreMemory {
+    /// It is set once the store runs. Before that, requests are small.
+    pub(crate) ledger: OnceLock<Arc<Ledger>>,
+    /// The last time at which the ledger had no room for a request.
+    shortage: LastTime,
+}
+
 /// The memory account of one connection.
 pub(crate) struct ConnectionMemory {
-    ledger: LedgerSlot,
+    store: Arc<StoreMemory>,
+    slow_upload: LastTime,
     own_bytes: AtomicUsize,
     /// For requests, and for answers.
     reserved_bytes: Mutex<[u64; 2]>,
@@ -54,9 +70,15 @@ pub(crate) struct HeldBytes {
 }
 
 impl ConnectionMemory {
-    pub(super) fn new(ledger: LedgerSlot, usage: Arc<Usage>) -> Arc<ConnectionMemory> {
+    pub(super) fn new(store: Arc<StoreMemory>, usage: Arc<Usage>) -> Arc<ConnectionMemory> {
         let (own_bytes, reserved_bytes) = (AtomicUsize::new(0), Mutex::default());
-        Arc::new(ConnectionMemory { ledger, own_bytes, reserved_bytes, usage })
+        Arc::new(ConnectionMemory {
+            store,
+            slow_upload: LastTime::default(),
+            own_bytes,
+            reserved_bytes,
+            usage,
+        })
     }
 
     pub(crate) fn hold(self: &Arc<Self>, account: Account) -> HeldBytes {
@@ -86,14 +108,31 @@ impl ConnectionMemory {
         // The host does not pay for the excess of a single request, or one slow upload would stop its other clients.
         let charge = (*own + bytes).min(part) - (*own).min(part);
         let fits = *own == held_bytes || *own + bytes <= part;
-        let is_taken = (all == 0 || (all + bytes <= ledger.limit_bytes() / LEDGER_PART && fits))
-            && add_within(self.usage.host.reserved(account), charge, ledger.client_part_bytes(account));
-        *own += if is_taken { bytes } else { 0 };
-        is_taken
+        if all > 0 && (all + bytes > ledger.limit_bytes() / LEDGER_PART || !fits) {
+            return false;
+        }
+        if !add_within(self.usage.host.reserved(account), charge, ledger.client_part_bytes(account)) {
+            self.note_shortage(account, &self.usage.host.shortage);
+            return false;
+        }
+        *own += bytes;
+        true
+    }
+
+    /// A slow connection waits its turn instead, or two of them would end each other's uploads for ever.
+    fn note_shortage(&self, account: Account, shortage: &LastTime) {
+        if account == Account::Requests && !self.slow_upload.is_within(SLOWNESS_LIFE) {
+            shortage.note();
+        }
+    }
+
+    fn must_yield(&self) -> bool {
+        self.slow_upload.is_within(SLOWNESS_LIFE)
+            && [&self.store.shortage, &self.usage.host.shortage].iter().any(|it| it.is_within(SHORTAGE_LIFE))
     }
 
     fn release_parts(&self, account: Account, bytes: u64) {
-        let Some(ledger) = self.ledger.get() else { return };
+        let Some(ledger) = self.store.ledger.get() else { return };
         let (part, mut reserved) = (ledger.single_part_bytes(account), self.reserved_bytes.lock());
         let own = &mut reserved[usize::from(account == Account::Answers)];
         let charge = (*own).min(part) - (*own - bytes).min(part);
@@ -137,26 +176,37 @@ impl HeldBytes {
             self.own_bytes += bytes;
             return true;
         }
-        let Some(ledger) = self.memory.ledger.get() else { return true };
+        let Some(ledger) = self.memory.store.ledger.get() else { return true };
         let held_bytes = self.reservation.as_ref().map_or(0, Reservation::bytes);
-        if !self.memory.take_parts(ledger, self.account, held_bytes, bytes as u64) {
+        if (self.account == Account::Requests && self.memory.must_yield())
+            || !self.memory.take_parts(ledger, self.account, held_bytes, bytes as u64)
+        {
             return false;
         }
         let is_reserved = self.reservation.get_or_insert_with(|| ledger.empty(self.account)).grow(bytes);
         if !is_reserved {
             self.memory.release_parts(self.account, bytes as u64);
+            self.memory.note_shortage(self.account, &self.memory.store.shortage);
         }
         is_reserved
     }
 
+    /// Notes that these bytes arrive slowly. Returns whether they must go, because another request needs their room.
+    pub(super) fn on_slow_upload(&self) -> bool {
+        self.reservation.as_ref().is_some_and(|it| it.bytes() > 0) && {
+            self.memory.slow_upload.note();
+            self.memory.must_yield()
+        }
+    }
+
     /// Returns the size above which waiting for memory is in vain.
     pub(super) fn bytes_max(&self) -> u64 {
-        self.memory.ledger.get().map_or(u64::MAX, |ledger| ledger.single_bytes_max(self.account))
+        self.memory.store.ledger.get().map_or(u64::MAX, |ledger| ledger.single_bytes_max(self.account))
     }
 
     /// Lets a stream wait for memory. Returns `None` if the windows of the host's waiting streams would exceed `memory_limit`.
     pub(super) fn stall(&self) -> Option<Stall> {
-        let (usage, ledger) = (&self.memory.usage, self.memory.ledger.get()?);
+        let (usage, ledger) = (&self.memory.usage, self.memory.store.ledger.get()?);
         let count_max = ledger.limit_bytes() / u64::from(STREAM_WINDOW_BYTES);
         add_within(&usage.host.stalled_count, 1, count_max).then(|| Stall(Arc::clone(usage)))
     }
@@ -192,7 +242,13 @@ fn add_within(sum: &AtomicU64, amount: u64, limit: u64) -> bool {
 impl ConnectionMemory {
     /// Makes an account for tests, at a store with this `memory_limit`.
     pub(crate) fn for_tests(limit_bytes: u64) -> Arc<ConnectionMemory> {
-        ConnectionMemory::new(Arc::new(Ledger::new(limit_bytes).into()), Usage::new(Arc::default(), 0))
+        let store = StoreMemory { ledger: Ledger::new(limit_bytes).into(), ..StoreMemory::default() };
+        ConnectionMemory::new(Arc::new(store), Usage::new(Arc::default(), 0))
+    }
+
+    /// Makes the account of another connection to the same store.
+    pub(super) fn beside(&self, usage: Arc<Usage>) -> Arc<ConnectionMemory> {
+        ConnectionMemory::new(Arc::clone(&self.store), usage)
     }
 }
 
@@ -227,14 +283,12 @@ mod tests {
 
     #[test]
     fn small_requests_pass_whatever_others_hold() {
-        let ledger = Ledger::new(8 << 20);
-        let slot: LedgerSlot = Arc::new(Arc::clone(&ledger).into());
-        let greedy = ConnectionMemory::new(Arc::clone(&slot), Usage::new(Arc::default(), 0));
+        let greedy = ConnectionMemory::for_tests(8 << 20);
         let (mut first, mut second) = (greedy.hold(Account::Answers), greedy.hold(Account::Answers));
         assert!(first.grow(4 << 20), "a single answer may be larger than a connection's part");
         assert!(!second.grow(1 << 20));
         assert!(second.grow(1 << 10), "it has room of its own");
-        let light = ConnectionMemory::new(slot, Usage::new(Arc::default(), 0));
+        let light = greedy.beside(Usage::new(Arc::default(), 0));
         let mut small = light.hold(Account::Answers);
         assert!(small.grow(OWN_BYTES_MAX));
         assert!(small.grow(512 << 10), "a large answer leaves a sixteenth to others");
@@ -242,7 +296,7 @@ mod tests {
         first.shrink(4 << 20);
         assert!(small.grow(1));
         drop((first, second, small));
-        assert_eq!(ledger.reserved_bytes(), 0);
+        assert_eq!(greedy.store.ledger.get().unwrap().reserved_bytes(), 0);
         assert_eq!(*greedy.reserved_bytes.lock(), [0; 2]);
         assert_eq!(greedy.own_bytes.load(Ordering::Acquire), 0);
     }
@@ -252,8 +306,7 @@ mod tests {
         for upload_mib in [1, 3, 8, 28] {
             let far = ConnectionMemory::for_tests(64 << 20);
             let host = Arc::default();
-            let [slow, near] = [0, 1]
-                .map(|at| ConnectionMemory::new(Arc::clone(&far.ledger), Usage::new(Arc::clone(&host), at)));
+            let [slow, near] = [0, 1].map(|at| far.beside(Usage::new(Arc::clone(&host), at)));
             let mut uploads = [(); 9].map(|()| slow.hold(Account::Requests));
             assert!(uploads.iter_mut().map(|it| usize::from(it.grow(upload_mib << 20))).sum::<usize>() > 0);
             let mut writes = [near, far].map(|it| it.hold(Account::Requests));
@@ -266,8 +319,7 @@ mod tests {
         for (account, part_mib) in [(Account::Requests, 8), (Account::Answers, 12)] {
             let other = ConnectionMemory::for_tests(64 << 20);
             let host = Arc::default();
-            let connect =
-                |at| ConnectionMemory::new(Arc::clone(&other.ledger), Usage::new(Arc::clone(&host), at));
+            let connect = |at| other.beside(Usage::new(Arc::clone(&host), at));
             let mut held: Vec<_> = (0..100).map(|at| connect(at).hold(account)).collect();
             assert_eq!(held.iter_mut().map(|it| usize::from(it.grow(1 << 20))).sum::<usize>(), part_mib);
             assert!(held[99].grow(OWN_BYTES_MIN) && !held[99].grow(1));

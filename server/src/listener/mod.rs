@@ -33,7 +33,7 @@ use tokio::{
 
 pub(crate) use self::{
     answers::Admitted,
-    memory::{ConnectionMemory, HeldBytes, PendingRequests},
+    memory::{ConnectionMemory, HeldBytes, PendingRequests, StoreMemory},
     unbuffered::{Encoded, Unbuffered},
 };
 use self::{answers::Unread, first_bytes::FirstBytes, guard::Guard};
@@ -163,7 +163,7 @@ async fn serve_connection(
         connection.welcome(caller.certificate().map(|certificate| certificate.name.clone()));
     }
     let connection = Arc::new(connection);
-    let memory = ConnectionMemory::new(Arc::clone(&state.ledger), Arc::clone(&usage));
+    let memory = ConnectionMemory::new(Arc::clone(&state.memory), Arc::clone(&usage));
     let builder = builder(caller.is_welcome());
     let stream = FirstBytes::new(connection.meter.clone().attach(stream, None), Arc::clone(&connection));
     let unread = Arc::new(Unread::default());

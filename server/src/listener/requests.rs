@@ -1,7 +1,8 @@
 //! The memory of arriving requests.
 //!
 //! A gRPC message begins with its length. So the store reserves memory for a large message, or refuses it, before its bytes arrive. A
-//! message must keep moving: a client that stopped in the middle would hold its memory for ever.
+//! message must keep moving: a client that stopped in the middle would hold its memory for ever. And a slow one ends when others need
+//! its memory.
 
 use std::{
     pin::Pin,
@@ -20,6 +21,11 @@ use super::memory::{HeldBytes, Stall};
 /// The longest time in which a request, or a stream's message, must be complete or bring this many further bytes.
 const ARRIVAL_TIMEOUT: Duration = Duration::from_secs(10);
 const ARRIVAL_BYTES_MIN: usize = 256 << 10;
+
+/// The time after which a message that is still arriving counts as slow, and the interval at which it then checks whether it
+/// must yield.
+const SLOW_AFTER: Duration = Duration::from_secs(5);
+const YIELD_PAUSE: Duration = Duration::from_millis(250);
 
 /// The interval at which a stream without room for its next message checks again.
 const ROOM_PAUSE: Duration = Duration::from_millis(10);
@@ -48,6 +54,8 @@ pub(super) struct ArrivingBody<B> {
     deadline: Option<Pin<Box<Sleep>>>,
     /// The bytes that have come since the deadline was set.
     arrived_bytes: usize,
+    /// The next time at which the arriving message may have to yield.
+    yield_check: Option<Pin<Box<Sleep>>>,
 }
 
 /// Bytes that have arrived and wait.
@@ -86,6 +94,7 @@ where
             kept: None,
             deadline: None,
             arrived_bytes: 0,
+            yield_check: None,
         }
     }
 
@@ -97,6 +106,7 @@ where
             (self.deadline, self.arrived_bytes) = (None, 0);
         }
         if is_complete {
+            self.yield_check = None;
             self.taken_bytes += std::mem::take(&mut self.current_bytes);
         }
         if self.messages == Messages::One && is_complete {
@@ -107,7 +117,7 @@ where
         let message_bytes = self.cursor.message_bytes;
         let is_rewritten = self.cursor.prefix[0] != 0 || message_bytes > REQUEST_BYTES_MAX;
         let is_counted = self.current_bytes > 0 || !self.cursor.is_inside() || is_rewritten;
-        if is_counted || self.reserve(message_bytes) {
+        if is_counted {
             return Ok(Some(bytes));
         }
         let bytes_max = self.held.bytes_max();
@@ -115,6 +125,9 @@ where
             return Err(Status::resource_exhausted(format!(
                 "the request has {message_bytes} bytes, and this store's memory_limit allows {bytes_max}: divide it"
             )));
+        }
+        if self.reserve(message_bytes) {
+            return Ok(Some(bytes));
         }
         let stall = if self.messages == Messages::Many { self.held.stall() } else { None };
         let Some(stall) = stall else {
@@ -176,10 +189,25 @@ where
         Poll::Ready(Ok(()))
     }
 
-    /// Returns an error if too few bytes have arrived for too long.
+    /// Returns an error if too few bytes have arrived for too long, or if a slow message must yield.
     fn poll_deadline(&mut self, context: &mut Context<'_>) -> Poll<Status> {
         if self.messages == Messages::Many && !self.cursor.is_inside() {
             return Poll::Pending;
+        }
+        while self.current_bytes > 0
+            && self
+                .yield_check
+                .get_or_insert_with(|| Box::pin(sleep(SLOW_AFTER)))
+                .as_mut()
+                .poll(context)
+                .is_ready()
+        {
+            if self.held.on_slow_upload() {
+                crate::stats::refusals::count_overload(1);
+                let text = "the store is busy: the request arrives slowly, and others need its memory";
+                return Poll::Ready(Status::unavailable(text));
+            }
+            self.yield_check = Some(Box::pin(sleep(YIELD_PAUSE)));
         }
         let deadline = self.deadline.get_or_insert_with(|| Box::pin(sleep(ARRIVAL_TIMEOUT)));
         ready!(deadline.as_mut().poll(context));
@@ -270,11 +298,54 @@ impl Cursor {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
+    use axum::body::{Body, to_bytes};
+    use futures::{StreamExt, future::join_all, stream};
+    use store::Account;
+
     use super::*;
+    use crate::{connections::Usage, listener::memory::ConnectionMemory};
 
     fn message(bytes: usize) -> Vec<u8> {
         let length = u32::try_from(bytes).expect("it is small").to_be_bytes();
         [&[0], &length[..], &vec![7; bytes]].concat()
+    }
+
+    /// Sends 4 MiB in 16 parts, again and again until the store takes them. Returns the number of refusals.
+    async fn upload(memory: &Arc<ConnectionMemory>, part_time: Duration) -> usize {
+        let bytes = Bytes::from(message(4 << 20));
+        for refusal_count in 0..1_000 {
+            let parts = Vec::from_iter(bytes.chunks(bytes.len().div_ceil(16)).map(|it| bytes.slice_ref(it)));
+            let parts = stream::iter(parts.into_iter().enumerate()).then(move |(at, part)| async move {
+                sleep(part_time * u32::from(at > 0)).await;
+                Ok::<_, Status>(part)
+            });
+            let body =
+                ArrivingBody::new(Body::from_stream(parts), Messages::One, memory.hold(Account::Requests));
+            if to_bytes(Body::new(body), usize::MAX).await.is_ok() {
+                return refusal_count;
+            }
+            sleep(Duration::from_secs(1)).await;
+        }
+        panic!("the request never gets in");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn slow_uploads_of_many_connections_yield_to_a_quick_one_and_arrive_later() {
+        for is_one_host in [true, false] {
+            let (store, host) = (ConnectionMemory::for_tests(64 << 20), Arc::default());
+            let connect =
+                || store.beside(Usage::new(if is_one_host { Arc::clone(&host) } else { Arc::default() }, 0));
+            let (slow, quick) = ([(); 4].map(|()| connect()), connect());
+            let quick_upload = async {
+                sleep(Duration::from_millis(20_500)).await;
+                upload(&quick, Duration::ZERO).await
+            };
+            let slow_uploads = join_all(slow.iter().map(|it| upload(it, Duration::from_secs(8))));
+            let (refusal_count, _) = tokio::join!(quick_upload, slow_uploads);
+            assert!(refusal_count <= 6, "{refusal_count} refusals");
+        }
     }
 
     #[test]

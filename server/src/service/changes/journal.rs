@@ -107,8 +107,12 @@ impl watch::Stores for Journals {
     async fn room(&self) -> Result<Self::Room, String> {
         let permit = tokio::time::timeout(STALL_MAX, Arc::clone(&self.pages).acquire_owned()).await;
         // The page, and the answers from which it is made.
-        let reserved =
-            self.state.ledger.get().and_then(|ledger| ledger.reserve(Account::Answers, 2 * PAGE_BYTES));
+        let reserved = self
+            .state
+            .memory
+            .ledger
+            .get()
+            .and_then(|ledger| ledger.reserve(Account::Answers, 2 * PAGE_BYTES));
         permit
             .ok()
             .and_then(Result::ok)
