@@ -85,6 +85,7 @@ impl Client {
     }
 
     async fn delete_pages(&self, mut range: KeyRange, options: TxnOptions) -> Result<Reply> {
+        self.driver.record_deletion(&range).await?;
         let mut has_deleted = false;
         loop {
             let deleted = async {

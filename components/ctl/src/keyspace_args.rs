@@ -43,10 +43,6 @@ impl KeyspaceArgs {
         KeyspaceArgs { keyspace, kind: Some(if is_txn { Kind::Txn } else { Kind::Raw }) }
     }
 
-    pub(crate) fn name(&self) -> Option<&str> {
-        self.keyspace.as_deref()
-    }
-
     pub(crate) fn is_named(&self) -> bool {
         self.keyspace.is_some()
     }

@@ -19,11 +19,19 @@ async fn the_deletion_of_a_range_of_raw_keys_is_recorded() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_client_records_its_deletion_of_a_range_by_transactions() -> Result<()> {
+    let options = Options { stores: 1, keys: KeyMode::Txn, has_tls: true, ..Options::default() };
+    let cluster = Cluster::start(options).await?;
+    cluster.cert("client app")?;
+    cluster.client_as("app").await?.delete_range(KeyRange::new("a", "c")).await?;
+    audited(&cluster, "operator", &[r#"app client record_deletion keys from "a" to "c" requested"#]).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_deletion_of_a_prefix_by_transactions_is_recorded() -> Result<()> {
-    for (keys, flags, place) in [
-        (KeyMode::Txn, "", ""),
-        (KeyMode::Keyspaces, "--keyspace DEFAULT --kind txn", r#" in keyspace "DEFAULT""#),
-    ] {
+    for (keys, flags, place) in
+        [(KeyMode::Txn, "", ""), (KeyMode::Keyspaces, "--keyspace DEFAULT --kind txn", " in keyspace 0")]
+    {
         let cluster =
             Cluster::start(Options { stores: 1, keys, has_tls: true, ..Options::default() }).await?;
         cluster.cert("client app")?;

@@ -153,6 +153,15 @@ impl Driver {
         })
     }
 
+    /// Puts a deletion by transactions into the audit trail. The stores see only their single keys.
+    pub(crate) async fn record_deletion(&self, range: &KeyRange) -> Result<()> {
+        let (KeyRange { start_key, end_key }, keyspace_id) =
+            (range.clone(), self.keyspace.map(KeyspacePart::id));
+        let request = proto::admin::RecordDeletionRequest { start_key, end_key, keyspace_id };
+        let recorded = self.placement.record_deletion(request).await;
+        recorded.map_err(|reason| Error::Failed(Cause::NotSent(format!("record the deletion: {reason}"))))
+    }
+
     /// Returns a driver for one keyspace, which shares this one's knowledge of regions.
     pub(crate) fn in_keyspace(&self, part: KeyspacePart) -> Driver {
         Driver {

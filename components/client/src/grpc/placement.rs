@@ -20,6 +20,7 @@ use futures::{
 use net::{Credentials, address_of};
 use parking_lot::Mutex;
 use proto::{
+    admin::{RecordDeletionRequest, RecordDeletionResponse, admin_client::AdminClient},
     metapb,
     pdpb::{self, pd_client::PdClient},
 };
@@ -157,8 +158,8 @@ impl Placement {
         self.channel(address)?;
         // The lookup takes the resolver's own time. The connection reports its failure.
         drop(net::resolve(address_of(address)).await);
-        let question = |mut client: PdClient<Channel>| async move {
-            client.get_members(pdpb::GetMembersRequest { header: None }).await
+        let question = |channel| async move {
+            pd_client(channel).get_members(pdpb::GetMembersRequest { header: None }).await
         };
         Ok((at, self.call_at(address, GREETING_TIMEOUT, question).await?))
     }
@@ -214,8 +215,7 @@ impl Placement {
         let avoided = self.addresses.lock().get(&silent).cloned();
         for at in (first..first + count).map(|at| at % count) {
             let address = &endpoints[at];
-            let question =
-                |mut client: PdClient<Channel>| async move { client.get_region_by_id(request).await };
+            let question = |channel| async move { pd_client(channel).get_region_by_id(request).await };
             if avoided.as_deref() != Some(address_of(address))
                 && let Ok(response) = self.call_at(address, limits::PLACEMENT_TIMEOUT, question).await
             {
@@ -294,6 +294,23 @@ impl Placement {
         })
     }
 
+    /// Writes a deletion into the audit trail of any store.
+    pub(super) async fn record_deletion(&self, request: RecordDeletionRequest) -> Result<(), String> {
+        let question = |channel| {
+            let request = request.clone();
+            async move {
+                match AdminClient::new(channel).record_deletion(request).await {
+                    // TiKV has no such trail, nor has a store that awaits its upgrade.
+                    Err(status) if status.code() == Code::Unimplemented => {
+                        Ok(tonic::Response::new(RecordDeletionResponse {}))
+                    }
+                    answer => answer,
+                }
+            }
+        };
+        self.call_any(limits::PLACEMENT_TIMEOUT, question).await.map(drop)
+    }
+
     /// Returns a new connection to a store.
     pub(super) async fn connect(&self, store_id: StoreId, meter: net::Meter) -> Result<Channel, String> {
         let address = match self.store(store_id).await {
@@ -344,12 +361,19 @@ impl Placement {
         Some(pdpb::RequestHeader { cluster_id: self.cluster_id.0, sender_id: 0 })
     }
 
-    /// Asks the endpoints in turn until one answers, beginning with the one that answered last.
     async fn call<T, F>(
         &self,
         time_max: Duration,
         question: impl Fn(PdClient<Channel>) -> F,
     ) -> Result<T, String>
+    where
+        F: Future<Output = Result<tonic::Response<T>, Status>>,
+    {
+        self.call_any(time_max, |channel| question(pd_client(channel))).await
+    }
+
+    /// Asks the endpoints in turn until one answers, beginning with the one that answered last.
+    async fn call_any<T, F>(&self, time_max: Duration, question: impl Fn(Channel) -> F) -> Result<T, String>
     where
         F: Future<Output = Result<tonic::Response<T>, Status>>,
     {
@@ -372,14 +396,13 @@ impl Placement {
         &self,
         address: &str,
         time_max: Duration,
-        question: impl Fn(PdClient<Channel>) -> F,
+        question: impl Fn(Channel) -> F,
     ) -> Result<tonic::Response<T>, String>
     where
         F: Future<Output = Result<tonic::Response<T>, Status>>,
     {
         let (channel, meter) = self.channel(address)?;
-        let client = PdClient::new(channel).max_decoding_message_size(limits::MESSAGE_DECODE_BYTES_MAX);
-        match meter.timeout(time_max, Box::pin(question(client))).await {
+        match meter.timeout(time_max, Box::pin(question(channel))).await {
             Some(Ok(response)) => Ok(response),
             Some(Err(status)) if std::error::Error::source(&status).is_none() => {
                 // Another cluster answers. A new connection looks the name up again.
@@ -404,6 +427,10 @@ impl Placement {
         channels.insert(address.to_owned(), channel.clone());
         Ok(channel)
     }
+}
+
+fn pd_client(channel: Channel) -> PdClient<Channel> {
+    PdClient::new(channel).max_decoding_message_size(limits::MESSAGE_DECODE_BYTES_MAX)
 }
 
 /// Checks the header of a response, and returns the cluster that it names.

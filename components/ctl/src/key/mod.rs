@@ -10,7 +10,6 @@ use client::{
     Client, KeyMode, KeyRange,
     core::{Reply, Work},
 };
-use proto::admin::{RecordDeletionRequest, RecordDeletionResponse};
 use serde::Serialize;
 use serde_json::json;
 use tokio::task::JoinSet;
@@ -185,29 +184,10 @@ async fn delete_below(changing: &Changing, keyspace: &KeyspaceArgs, prefix: &[u8
     let keys =
         format!("{} below \"{}\"", units::counted(sum.total_pairs, "key"), KeyFormat::Text.show(prefix));
     if changing.is_agreed(&format!("This deletes {keys} ({})", units::size(sum.total_bytes)))? {
-        if client.is_transactional() {
-            record_deletion(&context, keyspace, range.clone()).await?;
-        }
         client.delete_range(range).await.map_err(|error| failure("delete the keys", &error))?;
         print_line(&format!("Deleted {keys}"));
     }
     Ok(Code::Done)
-}
-
-/// Puts a deletion by transactions into the audit trail. The stores see only their single keys.
-async fn record_deletion(context: &Context, keyspace: &KeyspaceArgs, range: KeyRange) -> Result<()> {
-    let keyspace = keyspace.name().unwrap_or_default().to_owned();
-    let request = RecordDeletionRequest { start_key: range.start_key, end_key: range.end_key, keyspace };
-    let recorded = context.request("record the deletion", async |mut admin| {
-        match admin.record_deletion(request.clone()).await {
-            // During an upgrade, a store may be older than this command.
-            Err(status) if status.code() == tonic::Code::Unimplemented => {
-                Ok(tonic::Response::new(RecordDeletionResponse {}))
-            }
-            answer => answer,
-        }
-    });
-    recorded.await.map(drop)
 }
 
 /// Writes the pairs of `source` whose keys do not exist, once the operator has seen their number. `read_page` returns the next

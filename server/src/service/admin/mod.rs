@@ -542,8 +542,8 @@ impl admin_server::Admin for Admin {
         &self,
         request: Request<admin::RecordDeletionRequest>,
     ) -> Reply<admin::RecordDeletionResponse> {
-        let admin::RecordDeletionRequest { start_key, end_key, keyspace } = request.get_ref();
-        let place = if keyspace.is_empty() { String::new() } else { format!(" in keyspace {keyspace:?}") };
+        let admin::RecordDeletionRequest { start_key, end_key, keyspace_id } = request.get_ref();
+        let place = keyspace_id.map(|id| format!(" in keyspace {id}")).unwrap_or_default();
         Caller::of(&request).record_deletion("record_deletion", &(range_target(start_key, end_key) + &place));
         Ok(Response::new(admin::RecordDeletionResponse {}))
     }
