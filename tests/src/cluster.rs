@@ -623,6 +623,8 @@ pub async fn eventually(
         match attempt().await {
             Ok(()) => return Ok(()),
             Err(error) if Instant::now() >= deadline => {
+                // The test's own error comes behind the logs of all stores, where a cut output loses it.
+                println!("waited for {what}: {error:#}");
                 return Err(error.context(format!("waited for {what}")));
             }
             Err(_) => tokio::time::sleep(Duration::from_millis(20)).await,
