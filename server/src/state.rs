@@ -29,9 +29,8 @@ use crate::{
     book::AddressBook,
     clock::SystemClock,
     config::Settings,
-    connections::Connections,
+    connections::{Connections, StoreMemory},
     data_dir::DataDir,
-    listener::StoreMemory,
     local_operations::LocalOperations,
     stats::{history::History, sampler::Sampler},
 };

@@ -32,7 +32,7 @@ use parking_lot::Mutex;
 use proto::admin::ConnectionUse;
 use telemetry::names;
 
-pub(crate) use self::usage::{LastTime, Usage};
+pub(crate) use self::usage::{LastTime, StoreMemory, Usage};
 use self::{
     group::{ConnectionId, Group},
     usage::HostMemory,

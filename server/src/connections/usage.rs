@@ -1,15 +1,15 @@
-//! The activity of one connection, and the memory of its host.
+//! The activity of one connection, and the memory of its host and of its store.
 
 use std::{
     sync::{
-        Arc,
+        Arc, OnceLock,
         atomic::{AtomicU64, AtomicUsize, Ordering},
     },
     time::{Duration, Instant},
 };
 
 use parking_lot::Mutex;
-use store::Account;
+use store::{Account, Ledger};
 use tokio::sync::watch;
 
 /// The state that a connection's calls share with the table of connections.
@@ -36,6 +36,15 @@ pub(crate) struct HostMemory {
     /// Its streams that wait for memory. Each may have a full window of unread bytes.
     pub(crate) stalled_count: AtomicU64,
     /// The last time at which its part had no room for a request.
+    pub(crate) shortage: LastTime,
+}
+
+/// The memory that all connections share.
+#[derive(Default)]
+pub(crate) struct StoreMemory {
+    /// It is set once the store runs. Before that, requests are small.
+    pub(crate) ledger: OnceLock<Arc<Ledger>>,
+    /// The last time at which the ledger had no room for a request.
     pub(crate) shortage: LastTime,
 }
 

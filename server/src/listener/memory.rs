@@ -6,7 +6,7 @@
 
 use std::{
     sync::{
-        Arc, OnceLock,
+        Arc,
         atomic::{AtomicU64, AtomicUsize, Ordering},
     },
     time::Duration,
@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 use store::{Account, Ledger, Reservation};
 
 use super::STREAM_WINDOW_BYTES;
-use crate::connections::{LastTime, OWN_BYTES_MIN, Usage};
+use crate::connections::{LastTime, OWN_BYTES_MIN, StoreMemory, Usage};
 
 /// Bytes that a connection may use without a reservation: a batch of small requests, and its answers.
 const OWN_BYTES_MAX: usize = 256 << 10;
@@ -32,15 +32,6 @@ const SHORTAGE_LIFE: Duration = Duration::from_secs(3);
 
 /// The time for which a connection counts as slow after a slow upload.
 const SLOWNESS_LIFE: Duration = Duration::from_secs(60);
-
-/// The memory that all connections share.
-#[derive(Default)]
-pub(crate) struct StoreMemory {
-    /// It is set once the store runs. Before that, requests are small.
-    pub(crate) ledger: OnceLock<Arc<Ledger>>,
-    /// The last time at which the ledger had no room for a request.
-    shortage: LastTime,
-}
 
 /// The memory account of one connection.
 pub(crate) struct ConnectionMemory {

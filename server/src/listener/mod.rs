@@ -33,7 +33,7 @@ use tokio::{
 
 pub(crate) use self::{
     answers::Admitted,
-    memory::{ConnectionMemory, HeldBytes, PendingRequests, StoreMemory},
+    memory::{ConnectionMemory, HeldBytes, PendingRequests},
     unbuffered::{Encoded, Unbuffered},
 };
 use self::{answers::Unread, first_bytes::FirstBytes, guard::Guard};
