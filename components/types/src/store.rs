@@ -7,7 +7,7 @@ use bytes::Bytes;
 use crate::{
     Balance, Balancing, ClusterId, ClusterVersion, Feature, Incarnation, KeyRange, Keyspace, LastBackup,
     OpenRestore, Region, Restores, Rights, StoreId, WallTime,
-    feed::Feeds,
+    feed::{Feeds, Undated},
     memcomparable,
     txn::{SafePoints, Timestamp},
 };
@@ -135,6 +135,8 @@ pub struct ClusterSettings {
     pub feeds: Box<Feeds>,
     /// The time for which journals keep a change. `None`: [`Feeds::LIFE`].
     pub change_life: Option<Duration>,
+    /// Empty without feeds.
+    pub undated: Undated,
     /// Rights by the name of a certificate. They replace those that the certificate itself names.
     pub grants: BTreeMap<String, Rights>,
     /// The number of changes so far.

@@ -49,6 +49,8 @@ pub enum Feature {
     RestoreSafePoints,
     /// The range that a fence closes to clients, the stage in the record of a restore, and safe points of restored ranges.
     ClosedRanges,
+    /// The settings list the times of day that timestamps do not tell.
+    UndatedTimes,
     /// Encrypted objects in a repository of backups.
     EncryptedBackups,
     /// Requests for locks that exceed the limit of a command by the primary in each lock.
@@ -166,7 +168,9 @@ impl Feature {
             | Feature::QuietHeartbeats
             | Feature::Feeds
             | Feature::DisputeRows => ClusterVersion(4),
-            Feature::Confirmations | Feature::RegionViews | Feature::ClosedRanges => ClusterVersion(5),
+            Feature::Confirmations | Feature::RegionViews | Feature::ClosedRanges | Feature::UndatedTimes => {
+                ClusterVersion(5)
+            }
         }
     }
 }

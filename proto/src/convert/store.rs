@@ -145,6 +145,13 @@ impl From<ClusterSettings> for wire::SettingsRow {
             restore: settings.restore.map(|open| (*open).into()),
             feeds: Some(*settings.feeds).filter(is_set).map(Into::into),
             change_life_millis: settings.change_life.into_wire(),
+            undated: Vec::from_iter(
+                settings
+                    .undated
+                    .spans()
+                    .iter()
+                    .map(|(from, to)| wire::TimeSpan { from_millis: from.0, to_millis: to.0 }),
+            ),
             version_life_millis: settings.version_life.into_wire(),
             safe_points: Some(*settings.safe_points).filter(is_set).map(Into::into),
             ..wire::SettingsRow::default()
@@ -214,6 +221,11 @@ impl TryFrom<wire::SettingsRow> for ClusterSettings {
             restore: row.restore.map(TryInto::try_into).transpose()?.map(Box::new),
             feeds: Box::new(row.feeds.unwrap_or_default().try_into()?),
             change_life: Field::from_wire(row.change_life_millis, "SettingsRow", "change_life_millis")?,
+            undated: row
+                .undated
+                .iter()
+                .map(|it| (WallTime(it.from_millis), WallTime(it.to_millis)))
+                .collect(),
             version_life: Field::from_wire(row.version_life_millis, "SettingsRow", "version_life_millis")?,
             safe_points: Box::new(row.safe_points.unwrap_or_default().into()),
             replace_after: match row.replace_after_millis {

@@ -20,8 +20,14 @@ pub const TSO_AHEAD_MS: u64 = 100;
 /// block the others.
 pub const TSO_SMALL_COUNT: u32 = 1 << 12;
 
-/// The placement leader raises the bound when fewer than this many milliseconds are left, so that no caller waits for it.
-pub const TSO_WINDOW_LOW_MS: u64 = 1_500;
+/// The least window, which a cluster with feeds uses: about a failover, because its next leader waits for the rest.
+pub(crate) const TSO_WINDOW_MIN_MS: u64 = 1_000;
+
+/// The commits that fit into that window. The bound is raised when half of it is left, so that no caller waits.
+pub(crate) const TSO_WINDOW_COMMITS: u32 = 4;
+
+/// The longest time without timestamps that passes for a failover. A longer one may be a clock that has jumped ahead.
+pub(crate) const TSO_PAUSE_MAX_MS: u64 = 10_000;
 
 /// The lowest id that placement gives out. Those below are reserved: group 1 and region 2 have one.
 pub const FIRST_ID: u64 = 1_000;

@@ -6,6 +6,7 @@
 mod call;
 mod change;
 mod position;
+mod undated;
 
 use std::time::Duration;
 
@@ -13,6 +14,7 @@ pub use self::{
     call::{JournalAnswer, JournalCall, JournalStep, Row, RowPage},
     change::{Change, Changes, Edit},
     position::{Cursor, Position},
+    undated::Undated,
 };
 use crate::{KeyRange, WallTime, txn::Timestamp};
 

@@ -212,7 +212,7 @@ impl Serving {
 
     /// Ends a round. `tag` names its requests to the store.
     pub(super) fn end_round(&mut self, tag: Tag) {
-        self.timestamps.give(self.cluster.now, tag, &mut self.outbox);
+        self.timestamps.give(&self.cluster, tag, &mut self.outbox);
         if self.is_bootstrapped {
             self.repeat_goals();
         }
@@ -228,7 +228,13 @@ impl Serving {
         // The scheduler waits for the transaction under way, whose end is an event.
         let schedule_at = self.in_flight.is_none().then_some(self.timers.schedule_at);
         let awaited_until = self.awaited.iter().map(|awaited| awaited.until);
-        schedule_at.into_iter().chain([self.timers.repeat_goals_at]).chain(awaited_until).min()
+        let held_until = self.timestamps.held_until(&self.cluster);
+        schedule_at
+            .into_iter()
+            .chain(held_until)
+            .chain([self.timers.repeat_goals_at])
+            .chain(awaited_until)
+            .min()
     }
 
     /// Returns all waiting callers.

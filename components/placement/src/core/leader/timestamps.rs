@@ -3,18 +3,25 @@
 //! A deposed placement leader could give out timestamps below those of its successor. So the leader takes timestamps for a
 //! batch of callers, then proves that it still leads, and only then answers. One proof is under way at a time, and later
 //! callers form the next batch.
+//!
+//! While there are feeds, timestamps also date changes, for a restore to a time of day. So none is given ahead of the clock: a new
+//! leader waits for the rest of the window before it, which is short for that reason. Where waiting would take too long, or the
+//! clock may have jumped ahead, the leader first commits those times as [`Undated`].
+
+use std::time::Duration;
 
 use actor::Now;
 use telemetry::names;
+use types::{ClusterSettings, Feature, Instant, WallTime, feed::Undated};
 
-use super::{Effect, Tag, check_room, outbox::Outbox, transaction::Transaction};
+use super::{Effect, Tag, check_room, cluster::Cluster, outbox::Outbox, transaction::Transaction};
 use crate::core::{
     api::{
         Error, Result, Timestamp, check_count,
         protocol::{Caller, Response},
         request::LeaderAnswer,
     },
-    limits::TSO_BATCH_MAX,
+    limits::{TSO_BATCH_MAX, TSO_PAUSE_MAX_MS, TSO_WINDOW_COMMITS, TSO_WINDOW_MIN_MS, TSO_WINDOW_MS},
     state::{
         rows::Row,
         tso::{NotNow, Tso},
@@ -30,11 +37,23 @@ pub(super) struct Timestamps {
     confirming: Option<(Tag, Vec<(Caller, Timestamp)>)>,
     /// True if calls have come since the bound was raised last. Without any the bound stays, so that an idle cluster sleeps.
     is_used: bool,
+    has_given: bool,
+    /// The time at which the last bound was drafted, and the window in which a few such commits fit.
+    drafted_at: Instant,
+    short_window_ms: u64,
 }
 
 impl Timestamps {
     pub(super) fn new(tso: Tso) -> Timestamps {
-        Timestamps { tso, waiting: Vec::new(), confirming: None, is_used: false }
+        Timestamps {
+            tso,
+            waiting: Vec::new(),
+            confirming: None,
+            is_used: false,
+            has_given: false,
+            drafted_at: Instant::ZERO,
+            short_window_ms: TSO_WINDOW_MIN_MS,
+        }
     }
 
     pub(super) fn add(&mut self, caller: Caller, count: u32) -> Result<()> {
@@ -47,11 +66,11 @@ impl Timestamps {
 
     /// Takes timestamps for all waiting callers, as far as the bound allows, and asks for proof of leadership *after* that:
     /// the proof shows that no later leader had begun when they were taken.
-    pub(super) fn give(&mut self, now: Now, tag: Tag, outbox: &mut Outbox) {
-        if self.confirming.is_some() || self.waiting.is_empty() {
+    pub(super) fn give(&mut self, cluster: &Cluster, tag: Tag, outbox: &mut Outbox) {
+        if self.confirming.is_some() || self.waiting.is_empty() || self.held_until(cluster).is_some() {
             return;
         }
-        let mut given = Vec::new();
+        let (now, mut given) = (cluster.now, Vec::new());
         self.waiting.retain(|(caller, count)| match self.tso.take(now, *count) {
             Ok(timestamp) => {
                 given.push((*caller, timestamp));
@@ -66,9 +85,18 @@ impl Timestamps {
         });
         if !given.is_empty() {
             metrics::counter!(names::PLACEMENT_TIMESTAMPS).increment(given.len() as u64);
-            self.confirming = Some((tag, given));
+            (self.confirming, self.has_given) = (Some((tag, given)), true);
             outbox.effects.push(Effect::Confirm(tag));
         }
+    }
+
+    /// Returns the time at which the clock will have caught up, if callers have to wait for that.
+    pub(super) fn held_until(&self, Cluster { now, settings, .. }: &Cluster) -> Option<Instant> {
+        let lead_ms = self.tso.lead_ms(*now);
+        let may_wait = lead_ms <= TSO_WINDOW_MS || settings.cluster_version.has(Feature::UndatedTimes);
+        let is_dating = !settings.feeds.list.is_empty() && !settings.undated.is_open();
+        (lead_ms > 0 && may_wait && is_dating && !self.waiting.is_empty())
+            .then(|| now.monotonic + Duration::from_millis(lead_ms.min(TSO_WINDOW_MS)))
     }
 
     /// Gives the timestamps taken under `tag`, if this store has shown that it still leads.
@@ -87,14 +115,50 @@ impl Timestamps {
         }
     }
 
-    pub(super) fn draft_bound(&mut self, now: Now, txn: &mut Transaction) {
+    /// Drafts the rows that the next timestamps need. They are the first of their transaction.
+    pub(super) fn draft(&mut self, cluster: &Cluster, txn: &mut Transaction) {
         let is_used = self.is_used || !self.waiting.is_empty();
-        if let Some(bound_ms) = self.tso.wanted_bound(now).filter(|_| is_used) {
+        let window_ms =
+            if cluster.settings.feeds.list.is_empty() { TSO_WINDOW_MS } else { self.short_window_ms };
+        let bound_ms = self.tso.wanted_bound(cluster.now, window_ms).filter(|_| is_used);
+        if let Some(bound_ms) = bound_ms {
+            self.drafted_at = cluster.now.monotonic;
             txn.add(Row::Bound(bound_ms));
+        }
+        let undated = self.undated(cluster, bound_ms.is_some());
+        if undated != cluster.settings.undated {
+            txn.add(Row::Settings(ClusterSettings { undated, ..cluster.next_settings() }));
         }
     }
 
-    pub(super) fn on_bound_committed(&mut self) {
+    fn undated(&self, Cluster { now, settings, .. }: &Cluster, is_bound_raised: bool) -> Undated {
+        let first_feed_ms = settings.feeds.list.iter().map(|feed| feed.id).min();
+        let Some(first_feed_ms) =
+            first_feed_ms.filter(|_| settings.cluster_version.has(Feature::UndatedTimes))
+        else {
+            return Undated::default();
+        };
+        let mut undated = settings.undated.clone();
+        match self.tso.lead_ms(*now) {
+            0 => undated.close(now.wall),
+            1..=TSO_WINDOW_MS => {}
+            _ => undated.add(now.wall, Undated::OPEN),
+        }
+        // Stores with feeds ask all the time. The leader before this one may have ended anywhere in its window.
+        let last_ms = self.tso.last().physical_ms;
+        if is_bound_raised && now.wall.0 > last_ms.max(first_feed_ms).saturating_add(TSO_PAUSE_MAX_MS) {
+            undated.add(
+                WallTime(last_ms.saturating_sub(if self.has_given { 0 } else { TSO_WINDOW_MS })),
+                now.wall,
+            );
+        }
+        undated
+    }
+
+    pub(super) fn on_bound_committed(&mut self, now: Now) {
+        let commits = now.monotonic.since(self.drafted_at) * TSO_WINDOW_COMMITS;
+        self.short_window_ms =
+            u64::try_from(commits.as_millis()).unwrap_or(u64::MAX).clamp(TSO_WINDOW_MIN_MS, TSO_WINDOW_MS);
         self.is_used = false;
     }
 

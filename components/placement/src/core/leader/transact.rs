@@ -189,7 +189,7 @@ impl Serving {
             }
             // A region that the directory lacks is a new part, which only inherits its pins.
             Row::Pins(id, pins) if self.cluster.find_region(*id).is_some() => self.pins.tell_new(*id, pins),
-            Row::Bound(_) => self.timestamps.on_bound_committed(),
+            Row::Bound(_) => self.timestamps.on_bound_committed(self.cluster.now),
             Row::Address(..)
             | Row::Learners(..)
             | Row::NextId(_)
@@ -206,7 +206,7 @@ impl Serving {
         let (next_id, room_bytes) = (self.ids.next_row, self.txn_bytes_max);
         let keeps_reasons = self.cluster.settings.cluster_version.has(Feature::Balancing);
         let mut txn = Transaction { next_id, room_bytes, keeps_reasons, ..Transaction::default() };
-        self.timestamps.draft_bound(self.cluster.now, &mut txn);
+        self.timestamps.draft(&self.cluster, &mut txn);
         self.end_operations(&mut txn);
         self.draft_queue(&mut txn);
         self.cluster.draft_activation(&mut txn);

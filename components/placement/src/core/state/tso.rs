@@ -13,9 +13,7 @@ use types::{Instant, WallTime};
 
 use crate::core::{
     api::Timestamp,
-    limits::{
-        TSO_AHEAD_MS, TSO_BATCH_MAX, TSO_SHORT_WINDOW_PART, TSO_SMALL_COUNT, TSO_WINDOW_LOW_MS, TSO_WINDOW_MS,
-    },
+    limits::{TSO_AHEAD_MS, TSO_BATCH_MAX, TSO_SHORT_WINDOW_PART, TSO_SMALL_COUNT, TSO_WINDOW_MS},
 };
 
 /// The largest physical part that fits into a 64-bit version.
@@ -93,15 +91,20 @@ impl Tso {
         if early_ms > early_max { Err(NotNow::TooFast) } else { Ok(early_ms) }
     }
 
-    /// Returns the bound to commit now, if the present one is nearly used up.
-    pub(crate) fn wanted_bound(&self, now: Now) -> Option<u64> {
+    /// Returns the milliseconds by which the next timestamp would be ahead of the clock.
+    pub(crate) fn lead_ms(&self, now: Now) -> u64 {
+        self.next(self.time(now), 1).physical_ms.saturating_sub(now.wall.0)
+    }
+
+    /// Returns the bound to commit now, if less than half of the window is left.
+    pub(crate) fn wanted_bound(&self, now: Now, window_ms: u64) -> Option<u64> {
         let base_ms = self.next(self.time(now), TSO_BATCH_MAX).physical_ms;
         // Each new leader skips the window. Timestamps that are ahead get a short one, or restarts would add up.
         let ahead_by = |window_ms: u64| {
             (wall_ms(now.wall) + window_ms).max(base_ms.saturating_add(window_ms / TSO_SHORT_WINDOW_PART))
         };
-        (self.bound_ms < ahead_by(TSO_WINDOW_LOW_MS))
-            .then(|| ahead_by(TSO_WINDOW_MS).min(PHYSICAL_MAX))
+        (self.bound_ms < ahead_by(window_ms / 2))
+            .then(|| ahead_by(window_ms).min(PHYSICAL_MAX))
             .filter(|bound_ms| *bound_ms > self.bound_ms)
     }
 
@@ -149,7 +152,7 @@ mod tests {
     /// Begins at `bound_ms` and raises the bound once, as a leader does before it gives anything.
     fn led(bound_ms: u64, wall: u64) -> Tso {
         let mut tso = Tso::new(bound_ms, at(wall).monotonic);
-        let bound_ms = tso.wanted_bound(at(wall)).expect("a new leader has nothing to give");
+        let bound_ms = tso.wanted_bound(at(wall), TSO_WINDOW_MS).expect("a new leader has nothing to give");
         tso.set_bound(bound_ms);
         tso
     }
@@ -193,7 +196,7 @@ mod tests {
             given += 1;
         }
         assert_eq!(given, 0, "the last millisecond below the bound has been begun");
-        let bound_ms = tso.wanted_bound(at(0)).expect("the bound is used up");
+        let bound_ms = tso.wanted_bound(at(0), TSO_WINDOW_MS).expect("the bound is used up");
         tso.set_bound(bound_ms);
         assert!(tso.take(at(0), 1).is_ok());
     }
@@ -205,7 +208,7 @@ mod tests {
             // The wall clock runs back every seven seconds.
             let wall = WallTime(5_000 + step % 7_000);
             let now = Now { monotonic: Instant::from_millis(step), wall };
-            if let Some(bound_ms) = tso.wanted_bound(now) {
+            if let Some(bound_ms) = tso.wanted_bound(now, TSO_WINDOW_MS) {
                 assert!(bound_ms <= tso.time(now).0.max(tso.last.physical_ms + 1) + TSO_WINDOW_MS);
                 tso.set_bound(bound_ms);
             }
@@ -218,7 +221,9 @@ mod tests {
     fn timestamps_that_are_ahead_go_on_until_the_clock_has_caught_up() {
         let mut tso = led(65_000, 5_000);
         let mut physical_at = |millis| {
-            tso.wanted_bound(at(millis)).into_iter().for_each(|bound_ms| tso.set_bound(bound_ms));
+            tso.wanted_bound(at(millis), TSO_WINDOW_MS)
+                .into_iter()
+                .for_each(|bound_ms| tso.set_bound(bound_ms));
             tso.take(at(millis), 1).unwrap().physical_ms
         };
         assert_eq!((5_000..=15_000).map(&mut physical_at).max(), Some(73_999));
@@ -262,7 +267,7 @@ mod tests {
                 assert!(last.physical_ms <= millis + TSO_AHEAD_MS, "{last:?} at {millis}");
             }
             assert!(tso.take(at(millis), 10).is_ok(), "the others are served");
-            if let Some(bound_ms) = tso.wanted_bound(at(millis)) {
+            if let Some(bound_ms) = tso.wanted_bound(at(millis), TSO_WINDOW_MS) {
                 tso.set_bound(bound_ms);
             }
         }
