@@ -711,7 +711,8 @@ pub(crate) const BACKGROUND_WINDOW: Duration = Duration::from_secs(5);
 /// Different errors about damage that a store remembers. It finds the files of later ones again after their repair.
 pub(crate) const DAMAGE_ERRORS_MAX: usize = 64;
 
-/// The interval at which a store with feeds fetches a timestamp. The timestamp of a raw change is about this much too early.
+/// The interval at which a store with feeds fetches a timestamp. It tells the age of journal rows, and
+/// placement takes a long pause for a jump of its clock.
 pub(crate) const JOURNAL_CLOCK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The interval at which such a store looks for regions that lack a feed, and for journals to trim.

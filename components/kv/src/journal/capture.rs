@@ -152,7 +152,7 @@ pub fn needs_timestamp(command: &Command, feeds: &Feeds) -> bool {
 
 /// Returns the range whose raw keys, or whose keys of transactions, a command deletes.
 #[must_use]
-pub fn deletes_range(command: &Command) -> Option<&KeyRange> {
+fn deletes_range(command: &Command) -> Option<&KeyRange> {
     match (command, command.txn()) {
         (Command::DeleteRange { range }, _) | (_, Some(TxnCommand::DeleteRange(range))) => Some(range),
         _ => None,

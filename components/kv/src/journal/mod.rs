@@ -19,7 +19,7 @@ use types::{
 };
 
 pub use self::{
-    capture::{Capture, deletes_range, needs_timestamp},
+    capture::{Capture, needs_timestamp},
     merge::Merge,
 };
 use crate::keys::{EngineRange, KIND_JOURNAL_HEAD, KIND_JOURNAL_ROW};

@@ -2,15 +2,14 @@
 //!
 //! The write is a compare-and-swap that fails, so that it fills logs and links, and leaves the data as it is.
 //!
-//! In a feed, the first raw write after an election, split or merge needs a timestamp of placement. While placement need not
-//! serve, the read alone counts until that write has succeeded.
+//! In a feed, a raw write needs a timestamp of placement. While placement need not serve, the read alone counts there.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use placement::AllocateTimestamps;
-use store::{RegionStatus, RequestContext};
-use types::{Query, Region, RegionId, Term};
+use store::RequestContext;
+use types::{Query, Region, RegionId};
 
 use super::Figures;
 use crate::{
@@ -51,24 +50,12 @@ struct Probed {
     served_at: Option<Moment>,
     /// The first attempt since that success.
     waits_since: Option<Moment>,
-    /// The tenure of the last write that has succeeded.
-    written_in: Option<Tenure>,
 }
 
 #[derive(Clone)]
 struct Probe {
     region_id: RegionId,
     began: Moment,
-    tenure: Option<Tenure>,
-}
-
-/// The state of a leader with a journal. While it lasts, the leader needs at most one timestamp for its probes.
-#[derive(Clone, PartialEq, Eq)]
-struct Tenure {
-    term: Term,
-    epoch_version: u64,
-    /// The row with the region's feeds. A new feed may cover the probes' key.
-    journal_state: Bytes,
 }
 
 impl Probes {
@@ -87,16 +74,9 @@ impl Probes {
         let mut earlier = std::mem::take(&mut self.regions);
         let keep = |region: Arc<Region>| match earlier.remove(&region.id) {
             Some(known) => (region.id, Probed { region, ..known }),
-            None => (
-                region.id,
-                Probed {
-                    region,
-                    asked_at: Moment::ZERO,
-                    served_at: None,
-                    waits_since: None,
-                    written_in: None,
-                },
-            ),
+            None => {
+                (region.id, Probed { region, asked_at: Moment::ZERO, served_at: None, waits_since: None })
+            }
         };
         self.regions = regions.into_iter().map(keep).collect();
     }
@@ -136,12 +116,12 @@ impl Probes {
         };
         (probed.asked_at, probed.waits_since) = (now, probed.waits_since.or(Some(now)));
         let region_id = probed.region.id;
-        let Some((host, leader)) = world.leader_of(region_id) else { return Ok(()) };
-        let probe = Probe { region_id, began: now, tenure: Tenure::of(world, host, &leader) };
+        let Some((host, _)) = world.leader_of(region_id) else { return Ok(()) };
+        let probe = Probe { region_id, began: now };
         let write = |filling| failing_swap(region_id, key_in(&probed.region), filling);
         let bodies = if region_id == RegionId::PLACEMENT {
             vec![CallBody::Placement(AllocateTimestamps { count: 1 }.into())]
-        } else if !has_placement && probe.tenure.is_some() && probe.tenure != probed.written_in {
+        } else if !has_placement && has_journal(world, host, region_id) {
             // Large writes would fill the store's memory while they wait for placement.
             vec![write(self.filling.slice(..1)), read_of(&probed.region)]
         } else {
@@ -157,7 +137,6 @@ impl Probes {
         let Some(probe) = self.calls.remove(&answered.id) else { return };
         let Some(probed) = self.regions.get_mut(&probe.region_id) else { return };
         if matches!(answered.body, AnswerBody::Written(Ok(_))) {
-            probed.written_in.clone_from(&probe.tenure);
             self.calls.insert(world.call(Site::Probes, answered.from, read_of(&probed.region)), probe);
         } else if matches!(answered.body, AnswerBody::Read(Ok(_)) | AnswerBody::Placement(Ok(_))) {
             (probed.served_at, probed.waits_since) = (probed.served_at.max(Some(probe.began)), None);
@@ -166,16 +145,10 @@ impl Probes {
     }
 }
 
-impl Tenure {
-    /// Returns `None` for a region that has never had keys of a feed.
-    fn of(world: &World, host: HostId, leader: &RegionStatus) -> Option<Tenure> {
-        let journal_state = world.engines(host)?.1.get(&kv::keys::journal_state_key(leader.id)).ok()??;
-        Some(Tenure {
-            term: leader.term,
-            epoch_version: leader.region.as_ref()?.epoch.version,
-            journal_state,
-        })
-    }
+/// Returns whether a region has ever had keys of a feed.
+fn has_journal(world: &World, host: HostId, region_id: RegionId) -> bool {
+    let state = world.engines(host).map(|(_, kv)| kv.get(&kv::keys::journal_state_key(region_id)));
+    matches!(state, Some(Ok(Some(_))))
 }
 
 /// Returns the size of the largest frame that passes a link which drops the writes of probes.

@@ -2,7 +2,6 @@
 
 use std::{slice::from_ref, sync::Arc};
 
-use kv::journal::deletes_range;
 use types::{
     WallTime,
     txn::{Timestamp, TxnCommand},
@@ -32,7 +31,7 @@ pub(crate) struct TimestampWaits {
 /// The reason for a wait.
 enum Need {
     ClientId(IdCheck),
-    /// The leader chooses its first commit timestamp in this tenure, or the time of a range deletion in a feed.
+    /// The leader chooses its first commit timestamp in this tenure, or the time of a raw write in a feed.
     MaxTs(Tenure),
 }
 
@@ -49,10 +48,8 @@ impl TimestampWaits {
         let request = &admitted.proposal.request;
         let needs_timestamp = || {
             if peer.may_choose_commit_ts() {
-                // A restore to the moment before a mistaken deletion must not repeat it, so an older timestamp will not do.
-                !self.is_answering
-                    && deletes_range(&request.command).is_some()
-                    && peer.has_raw_changes(from_ref(request))
+                // Only a timestamp from after its arrival puts a change behind all that were acknowledged before it.
+                !self.is_answering && peer.has_raw_changes(from_ref(request))
             } else {
                 request.command.txn().is_some_and(TxnCommand::needs_max_ts)
                     || peer.has_raw_changes(from_ref(request))

@@ -196,12 +196,11 @@ fn idle_regions_stay_idle_and_without_a_feed_there_is_no_timer_or_row() {
     assert_eq!(consumer.drain(&mut cluster).as_deref(), Ok(""), "an old cursor of idle keys stays valid");
     assert!(!cluster.sent.iter().any(|(_, message)| matches!(message, StoreMessage::Raft(_))));
 
-    // A region that wakes needs no placement, unless it deletes a range.
+    // Each raw write needs a timestamp from after its arrival.
     *cluster.placement.last_timestamp.lock().unwrap() = None;
-    run(&mut cluster, CHILD, put("z", "3"));
-    let deletion = start(&mut cluster, CHILD, Command::DeleteRange { range: KeyRange::new("x", "") });
+    let write = start(&mut cluster, CHILD, put("z", "3"));
     cluster.pass(SECOND);
-    assert!(deletion.lock().unwrap().is_none());
+    assert!(write.lock().unwrap().is_none());
     STORES
         .iter()
         .for_each(|id| cluster.store(*id).set_feeds(&Feeds { revision: FEED + 1, list: Vec::new() }, None));
