@@ -231,7 +231,9 @@ impl Clients {
         match self.rng.below(100) {
             0..36 => Work::Get { key },
             36..66 => Work::Put(self.draw_pair(at, key)),
-            66..76 => Work::Delete { key },
+            66..73 => Work::Delete { key },
+            // A wider range would take the keys that others write between those of the clients.
+            73..76 => Work::DeleteRange { range: KeyRange::new(key.clone(), [&key[..], b"\0"].concat()) },
             76..88 => {
                 let expected = self.clients[at].seen.get(&key).cloned().flatten();
                 let replacement = (!self.rng.happens(100)).then(|| self.draw_value(at));
@@ -524,7 +526,8 @@ fn recorded_requests(work: &Work, key_count: u64) -> Vec<(Bytes, history::Reques
             .filter(|key| scan.range.contains_key(key))
             .map(|key| (key, history::Request::Get))
             .collect(),
-        Work::KeyTtl { .. } | Work::Checksum { .. } | Work::DeleteRange { .. } | Work::Txn(_) => Vec::new(),
+        Work::DeleteRange { range } => vec![(range.start_key.clone(), history::Request::Delete)],
+        Work::KeyTtl { .. } | Work::Checksum { .. } | Work::Txn(_) => Vec::new(),
     }
 }
 

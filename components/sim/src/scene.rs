@@ -156,7 +156,7 @@ impl Scene {
     fn advance_feeds(&mut self, event: impl FnOnce(&mut Feeds)) -> Result<(), Violation> {
         let Some(feeds) = &mut self.feeds else { return Ok(()) };
         event(feeds);
-        feeds.advance(&mut self.world, self.txns.as_ref())
+        feeds.advance(&mut self.world, &self.clients, self.txns.as_ref())
     }
 
     /// Gives the backups an event, and lets them go on.

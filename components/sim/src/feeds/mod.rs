@@ -5,9 +5,12 @@
 //! | **W1** Up to its cursor a consumer has exactly the applied changes of its keys, in each key's order, across its restarts. | at each answer, and at each write of an engine |
 //! | **W2** No replica applies a new change at or below a mark for its key. | at each write of an engine |
 //! | **W3** Replicas write equal rows. A consumer falls behind only if a row after its cursor was trimmed. | at each write, and at each such error |
-//! | **W4** A backup that is rolled forward has the raw keys of that time, and is one read of all accounts. | at each restore |
+//! | **W4** A backup that is rolled forward is one read of all accounts. | at each restore |
 //! | **W5** Without faults, marks pass every write. Journals go with their feeds. | at the end |
+//! | **W6** A restore to a time that the repository offers is a state that a reader could have seen then, but for the error of the clocks. | at each restore, by the clients' history |
+//! | **W7** A watch shows a put before all that began after its answer. | at each change, likewise |
 
+mod outside;
 mod tasks;
 
 use std::{
@@ -23,27 +26,32 @@ use futures::{FutureExt, channel::oneshot::Sender, future::LocalBoxFuture, strea
 use kv::journal::Head;
 use parking_lot::Mutex;
 use types::{
-    KeyRange,
-    feed::{self, Position},
+    Instant, KeyRange,
+    feed::{self, Edit, Position},
     txn::Timestamp,
 };
 
 use crate::{
     checks::Violation,
-    clients::key,
+    clients::{Clients, instant, key},
     port::{Order, Port},
     txns::Txns,
-    world::{Alarm, AnswerBody, Answered, CallId, Rng, World, network::Site, truth::Truth},
+    world::{Alarm, AnswerBody, Answered, CallId, Moment, Rng, World, network::Site, truth::Truth},
 };
 
 /// The number of an alarm that ends no sleep.
 const POLL: u64 = 0;
+
+/// The error of a store's time beside that of the wall clocks: it keeps its time by a clock that drifts while its own is wrong.
+const DRIFT_MAX: Duration = Duration::from_millis(500);
 
 pub struct Feeds {
     shared: Rc<Shared>,
     tasks: FuturesUnordered<LocalBoxFuture<'static, ()>>,
     calls: BTreeMap<CallId, Sender<AnswerBody>>,
     sleepers: BTreeMap<u64, Sender<()>>,
+    /// For each consumer, the latest beginning of a put that it has got.
+    latest: [Instant; 2],
 }
 
 /// The things that the checks have seen.
@@ -65,6 +73,8 @@ struct Shared {
     reached: RefCell<Vec<Position>>,
     /// The restored keys that the transactions have not checked yet.
     restored: RefCell<Vec<(Timestamp, Pairs)>>,
+    /// Likewise the changes that each consumer has got.
+    delivered: RefCell<Vec<(usize, Edit)>>,
     counts: Cell<FeedCounts>,
 }
 
@@ -83,6 +93,7 @@ impl Feeds {
             feeds: RefCell::default(),
             reached: RefCell::new(vec![Position::default(); 2]),
             restored: RefCell::default(),
+            delivered: RefCell::default(),
             counts: Cell::default(),
         });
         shared.truth.lock().is_on = true;
@@ -95,7 +106,7 @@ impl Feeds {
             tasks.push(tasks::back_up(Rc::clone(&shared)).boxed_local());
         }
         world.alarm(world.now() + Duration::from_secs(1), Alarm::Feed(POLL));
-        Feeds { shared, tasks, calls: BTreeMap::new(), sleepers: BTreeMap::new() }
+        Feeds { shared, tasks, calls: BTreeMap::new(), sleepers: BTreeMap::new(), latest: [Instant::ZERO; 2] }
     }
 
     #[must_use]
@@ -142,8 +153,13 @@ impl Feeds {
     }
 
     /// Runs the tasks until all wait for the world, and carries out their orders.
-    pub(crate) fn advance(&mut self, world: &mut World, txns: Option<&Txns>) -> Result<(), Violation> {
-        let Shared { port, feeds, restored, truth, .. } = &*self.shared;
+    pub(crate) fn advance(
+        &mut self,
+        world: &mut World,
+        clients: &Clients,
+        txns: Option<&Txns>,
+    ) -> Result<(), Violation> {
+        let Shared { port, feeds, .. } = &*self.shared;
         for settings in world.hosts().filter_map(|host| world.settings(host)) {
             let known = &settings.lock().feeds;
             if known.revision > feeds.borrow().revision {
@@ -170,9 +186,26 @@ impl Feeds {
                 }
             }
         }
-        for (ts, pairs) in restored.take() {
+        self.check(world, clients, txns).map_err(Violation::Feed)
+    }
+
+    fn check(&mut self, world: &World, clients: &Clients, txns: Option<&Txns>) -> Result<(), String> {
+        let records = clients.history().records();
+        for (ts, pairs) in self.shared.restored.take() {
             txns.into_iter().for_each(|txns| txns.record_backup(ts, &pairs));
+            let errors = world.hosts().map(|host| world.clock(host).error_max());
+            let error = errors.max().unwrap_or_default() + DRIFT_MAX;
+            let at = instant(
+                Moment::ZERO
+                    + Duration::from_millis(ts.next().time().0.saturating_sub(Moment::ZERO.wall().0)),
+            );
+            outside::check_restore(records, clients.keys(), &pairs, &(at - error..=at + error))?;
         }
-        truth.lock().violation.take().map_or(Ok(()), |text| Err(Violation::Feed(text)))
+        for (number, edit) in self.shared.delivered.take() {
+            if let Edit::Put { key, value, .. } = edit {
+                outside::check_order(records, &key, &value, &mut self.latest[number])?;
+            }
+        }
+        self.shared.truth.lock().violation.take().map_or(Ok(()), Err)
     }
 }

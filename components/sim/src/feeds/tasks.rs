@@ -1,6 +1,6 @@
 //! The operator of feeds, their consumers, and the continuous backup.
 
-use std::{collections::BTreeMap, future::ready, pin::pin, rc::Rc, time::Duration};
+use std::{future::ready, pin::pin, rc::Rc, time::Duration};
 
 use backup::{
     CreateOptions, FollowEvent, Guarantee, Origin, Progress, Repository, RestoreOptions, Retention, Source,
@@ -11,7 +11,7 @@ use futures::future::select;
 use placement::ChangeSettings;
 use types::{
     Instant, KeyRange, StoreId, WallTime,
-    feed::{Change, Edit, Feed, FeedsChange, JournalAnswer, JournalCall, Position, WatchError},
+    feed::{Change, Feed, FeedsChange, JournalAnswer, JournalCall, Position, WatchError},
     txn::Timestamp,
 };
 use watch::Watcher;
@@ -19,11 +19,14 @@ use watch::Watcher;
 use super::{FeedCounts, Shared};
 use crate::{
     clients::key,
-    world::{AnswerBody, CallBody},
+    world::{AnswerBody, CallBody, Moment},
 };
 
 /// The feed that stays until the end. Another one comes and goes beside it.
 const MAIN: &str = "main";
+
+/// The times that are restored after each death of the continuous backup.
+const RESTORES_PER_LIFE: usize = 12;
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -66,7 +69,9 @@ pub(super) async fn consume(shared: Rc<Shared>, number: usize, keys: KeyRange) {
     loop {
         let mut watcher = Watcher::new(feed_id, keys.clone(), after);
         let life = async {
-            while let Some((_, position)) = shared.next(&mut watcher, &keys, after).await {
+            while let Some((changes, position)) = shared.next(&mut watcher, &keys, after).await {
+                let raw = changes.into_iter().filter(|change| !change.is_txn);
+                shared.delivered.borrow_mut().extend(raw.map(|change| (number, change.edit)));
                 (after, shared.reached.borrow_mut()[number]) = (Some(position), position);
             }
             after = None;
@@ -101,29 +106,28 @@ async fn restore(
     else {
         return Ok(());
     };
-    let at = WallTime(window.from.0 + shared.rng.borrow_mut().below(window.to.0 - window.from.0 + 1));
+    // Nobody asks for a time that has not come yet.
+    let last = window.to.min(Moment(shared.port.time().0).wall());
+    for _ in (0..RESTORES_PER_LIFE).filter(|_| window.from <= last) {
+        let at = WallTime(shared.rng.borrow_mut().between(window.from.0, last.0));
+        restore_at(shared, repository, at, progress).await?;
+    }
+    Ok(())
+}
+
+async fn restore_at(
+    shared: &Shared,
+    repository: &Repository<MemObjects>,
+    at: WallTime,
+    progress: &Progress,
+) -> backup::Result<()> {
     let options =
         RestoreOptions { at: Some(Timestamp::at(at)), region_bytes: u64::MAX, ..RestoreOptions::default() };
     let (target, ts) = (MemCluster::default(), Timestamp::at(at).previous());
     let mut restore = repository.restore(&target, options).await?;
     restore.roll(progress).await?;
     restore.run(&restore.facts(false, progress).await?, progress).await?;
-    let (pairs, mut truth) = (target.pairs.take(), shared.truth.lock());
-    let first = Position::end_of(Timestamp::at(window.from).previous());
-    let last_values =
-        truth.changes(&KeyRange::ALL, first, Position::end_of(ts)).into_iter().filter_map(|it| {
-            match it.edit {
-                Edit::Put { key, value, .. } => Some((key, Some(value))),
-                Edit::Delete { key } => Some((key, None)),
-                Edit::DeleteRange(_) => None,
-            }
-        });
-    for (key, value) in BTreeMap::from_iter(last_values) {
-        truth.check(pairs.get(&key).map(|it| &it.value) == value.as_ref(), || {
-            format!("W4: {key:?} is not {value:?} at {ts}")
-        });
-    }
-    shared.restored.borrow_mut().push((ts, pairs));
+    shared.restored.borrow_mut().push((ts, target.pairs.take()));
     shared.counts.update(|it| FeedCounts { restores: it.restores + 1, ..it });
     Ok(())
 }

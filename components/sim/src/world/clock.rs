@@ -20,6 +20,9 @@ const WALL_START_MS: u64 = 1_780_000_000_000;
 /// longer than any lease.
 const JUMP_SHADOW: Duration = Duration::from_secs(2);
 
+/// The largest error of a wall clock that may pass for the time of day. Stores must not go by a larger one unnoticed.
+const PLAUSIBLE_ERROR_MS: u64 = 60_000;
+
 const BILLION: i128 = 1_000_000_000;
 
 /// The clocks of one machine. The world sets the true time, and all others read.
@@ -33,6 +36,8 @@ struct ClockState {
     anchor: (Moment, u64),
     drift_ppb: i64,
     wall_offset_ms: i64,
+    /// The largest plausible offset before the present one.
+    earlier_error_ms: u64,
     jumped_at: Option<Moment>,
     /// The monotonic reading at the start of the present process.
     started_at: u64,
@@ -51,6 +56,7 @@ impl MachineClock {
             drift_ppb: signed(rng.below(400_001), 200_000),
             // The offsets are small enough that no store believes its own clock to be wrong.
             wall_offset_ms: signed(rng.below(401), 200),
+            earlier_error_ms: 0,
             jumped_at: None,
             started_at: 0,
             missed: Vec::new(),
@@ -81,8 +87,14 @@ impl MachineClock {
     /// Moves the wall clock forward or back.
     pub fn jump_wall(&self, by_ms: i64) {
         let mut state = self.state.lock();
-        state.wall_offset_ms += by_ms;
+        state.shift_wall(by_ms);
         state.jumped_at = Some(state.true_now);
+    }
+
+    /// Returns the largest error that the wall clock has had, among those that may pass for the time of day.
+    #[must_use]
+    pub fn error_max(&self) -> Duration {
+        Duration::from_millis(self.state.lock().error_ms())
     }
 
     /// Returns whether the wall clock would show a suspension now.
@@ -104,7 +116,7 @@ impl MachineClock {
     /// Makes both clocks miss the last `missed`, as if a hypervisor had paused the machine.
     pub fn stand_still(&self, missed: Duration) {
         self.miss_time(missed);
-        self.state.lock().wall_offset_ms -= i64::try_from(missed.as_millis()).unwrap_or(i64::MAX);
+        self.state.lock().shift_wall(-i64::try_from(missed.as_millis()).unwrap_or(i64::MAX));
     }
 
     /// Returns the time that the monotonic clock has missed since the process read `reading`.
@@ -128,7 +140,24 @@ impl MachineClock {
     }
 }
 
+impl Moment {
+    /// Returns the time of day by a correct clock.
+    #[must_use]
+    pub fn wall(self) -> WallTime {
+        WallTime(WALL_START_MS + self.0 / 1_000_000)
+    }
+}
+
 impl ClockState {
+    fn shift_wall(&mut self, by_ms: i64) {
+        (self.earlier_error_ms, self.wall_offset_ms) = (self.error_ms(), self.wall_offset_ms + by_ms);
+    }
+
+    fn error_ms(&self) -> u64 {
+        let present_ms = Some(self.wall_offset_ms.unsigned_abs()).filter(|it| *it <= PLAUSIBLE_ERROR_MS);
+        self.earlier_error_ms.max(present_ms.unwrap_or(0))
+    }
+
     /// Returns the machine's monotonic reading at a true moment.
     fn raw(&self, at: Moment) -> u64 {
         let elapsed = i128::from(at.0) - i128::from(self.anchor.0.0);
@@ -145,7 +174,7 @@ impl Clock for MachineClock {
 
     fn wall(&self) -> WallTime {
         let state = self.state.lock();
-        WallTime((WALL_START_MS + state.true_now.0 / 1_000_000).saturating_add_signed(state.wall_offset_ms))
+        WallTime(state.true_now.wall().0.saturating_add_signed(state.wall_offset_ms))
     }
 }
 

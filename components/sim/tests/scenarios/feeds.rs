@@ -23,3 +23,65 @@ fn consumers_get_every_change_or_fall_behind_and_backups_roll_forward() -> Resul
     assert!(counts.iter().any(|it| it.falls > 0), "{counts:?}");
     Ok(())
 }
+
+/// Runs busy clients beside consumers and a continuous backup, which restores times from before, during and after a fault.
+fn restore_around(fault: impl Fn(&mut Scene) -> Result<(), Violation>) -> Result<(), Violation> {
+    for seed in script::by_tier(1..2, 1..9) {
+        let mut world = machines(seed, HOST_COUNT, store::Config::default());
+        world.network().set_rates(Rates::GOOD);
+        let workload = Workload { client_count: 3, key_count: 8, think_time_max: Duration::from_millis(60) };
+        let mut scene = scene_of(world, seed, workload, 4);
+        scene.feeds = Some(Feeds::begin(&mut scene.world, seed, workload.key_count, true));
+        scene.operator.begin(&mut scene.world);
+        scene.clients.begin(&mut scene.world);
+        pass(&mut scene, Duration::from_secs(5))?;
+        scene.operator.end_divisions();
+        let restore_count = |scene: &Scene| scene.feeds.as_ref().map_or(0, |feeds| feeds.counts().restores);
+        let mut run = || {
+            fault(&mut scene)?;
+            pass(&mut scene, Duration::from_secs(6))?;
+            let before = restore_count(&scene);
+            reach(&mut scene, 90, |scene| restore_count(scene) > before)
+        };
+        run().inspect_err(|_| println!("seed {seed}"))?;
+    }
+    Ok(())
+}
+
+/// The store goes on leading its regions for some seconds.
+#[test]
+fn a_restore_has_its_time_although_a_store_has_lost_its_link_to_placement() -> Result<(), Violation> {
+    restore_around(|scene| {
+        let near = leader(scene, RegionId::PLACEMENT).expect("placement is led");
+        let mut leaders = scene.world.client_regions().into_iter().filter_map(|id| leader(scene, id));
+        let [near, far] =
+            [near, leaders.find(|host| *host != near).expect("leaders are spread")].map(Site::Host);
+        [(near, far), (far, near)].into_iter().for_each(|(from, to)| scene.world.network().cut(from, to));
+        pass(scene, Duration::from_secs(6))?;
+        [(near, far), (far, near)].into_iter().for_each(|(from, to)| scene.world.network().mend(from, to));
+        Ok(())
+    })
+}
+
+#[test]
+fn a_restore_has_its_time_although_placement_has_changed_its_leader() -> Result<(), Violation> {
+    restore_around(|scene| {
+        (0..4).try_for_each(|_| {
+            scene.operator.transfer(&mut scene.world, RegionId::PLACEMENT);
+            pass(scene, Duration::from_secs(3))
+        })
+    })
+}
+
+/// Timestamps stay ahead for ten times the error of the clocks, or follow the wrong time until it is corrected.
+#[test]
+fn a_restore_has_its_time_or_refuses_it_after_all_clocks_were_wrong() -> Result<(), Violation> {
+    [300_000, -300_000].into_iter().try_for_each(|by_ms| {
+        restore_around(|scene| {
+            [by_ms, -by_ms].into_iter().try_for_each(|by_ms| {
+                scene.world.hosts().for_each(|host| scene.world.clock(host).jump_wall(by_ms));
+                pass(scene, Duration::from_secs(4))
+            })
+        })
+    })
+}
