@@ -26,7 +26,23 @@ fn amount(value: &[u8]) -> i64 {
     String::from_utf8_lossy(value).parse().expect("an account has a number")
 }
 
-async fn transfer(bank: &Client, seed: u64) -> Result<()> {
+pub(super) async fn open_accounts(bank: &Client) -> Result<()> {
+    Ok(bank.batch_put((0..ACCOUNT_COUNT).map(|number| (account(number), BALANCE.to_string()))).await?)
+}
+
+/// Checks that transfers have happened, and that each is whole.
+pub(super) async fn check_bank(bank: &Client) -> Result<()> {
+    let accounts = bank.scan(KeyRange::with_prefix(b"account-"), 100).await?;
+    let balances = Vec::from_iter(accounts.iter().map(|(_, value)| amount(value)));
+    ensure!(
+        balances.iter().sum::<i64>() == BALANCE * ACCOUNT_COUNT.cast_signed()
+            && balances.iter().any(|it| *it != BALANCE),
+        "{balances:?}"
+    );
+    Ok(())
+}
+
+pub(super) async fn transfer(bank: &Client, seed: u64) -> Result<()> {
     let mut random = types::Random::new(seed);
     loop {
         let first = random.draw() % ACCOUNT_COUNT;
@@ -85,7 +101,7 @@ async fn cause_faults(cluster: &mut Cluster, round: usize, parts: [(&Client, &st
 }
 
 /// Waits until `backup list` shows one span.
-async fn await_saved(place: &str) -> Result<()> {
+pub(super) async fn await_saved(place: &str) -> Result<()> {
     eventually("the changes to be saved", TIMEOUT, async || {
         let list = Verb::run(&Vec::from_iter(format!("backup list {place} -o json").split(' '))).await?;
         let list: serde_json::Value = serde_json::from_str(&list.output)?;
@@ -95,20 +111,7 @@ async fn await_saved(place: &str) -> Result<()> {
     .await
 }
 
-/// Returns a time after all acknowledged writes, and before all later range deletions. It comes from the cluster's timestamps,
-/// which are ahead of the clock for some seconds after a failover.
-async fn cluster_time(bank: &Client) -> Result<String> {
-    let now = async || anyhow::Ok(bank.begin_transaction(TxnOptions::default()).await?.start_ts().time().0);
-    let millis = now().await? + 1;
-    eventually("that time", TIMEOUT, async || {
-        ensure!(now().await? >= millis);
-        Ok(())
-    })
-    .await?;
-    Ok(jiff::Timestamp::from_millisecond(millis.try_into()?)?.to_string())
-}
-
-async fn clients(cluster: &Cluster) -> Result<[Client; 2]> {
+pub(super) async fn clients(cluster: &Cluster) -> Result<[Client; 2]> {
     let client = cluster.client().await?;
     Ok([client.in_keyspace(KeyspacePart::raw(1))?, client.in_keyspace(KeyspacePart::txn(1))?])
 }
@@ -128,7 +131,7 @@ async fn a_watcher_keeps_up_and_the_moment_before_a_mistake_outlives_all_stores(
     cluster.sheaf("keyspace create shop --yes", 0).await?;
     let ([raw, bank], acknowledged) = (clients(&cluster).await?, AtomicU64::new(0));
     let mut mirrors = [Mirror::begin(&raw).await?, Mirror::begin(&bank).await?];
-    bank.batch_put((0..ACCOUNT_COUNT).map(|number| (account(number), BALANCE.to_string()))).await?;
+    open_accounts(&bank).await?;
 
     let mut before_mistake = (0, String::new());
     for round in 0..by_tier(1, 10) {
@@ -146,7 +149,10 @@ async fn a_watcher_keeps_up_and_the_moment_before_a_mistake_outlives_all_stores(
             cause_faults(&mut cluster, round, [(&raw, "raw-5"), (&bank, "account-10")]).await?;
             follower.kill().await?;
             follower = follow()?;
-            anyhow::Ok((acknowledged.load(Ordering::Relaxed), cluster_time(&bank).await?))
+            let count = acknowledged.load(Ordering::Relaxed);
+            // A restore counts whole milliseconds.
+            tokio::time::sleep(Duration::from_millis(1)).await;
+            anyhow::Ok((count, jiff::Timestamp::now().to_string()))
         };
         before_mistake = tokio::select! { Err(error) = Box::pin(load) => return Err(error), moment = Box::pin(faults) => moment? };
     }
@@ -183,13 +189,7 @@ async fn check_restores(cluster: &Cluster, place: &str, (count, time): (u64, Str
     cluster.sheaf(&format!("backup restore {place} --at {time} --dry-run"), 0).await?;
     cluster.sheaf(&format!("backup restore {place} --at {time} --yes"), 0).await?;
     let [raw, bank] = clients(cluster).await?;
-    let balances =
-        Vec::from_iter(bank.scan(KeyRange::ALL, 100).await?.iter().map(|(_, value)| amount(value)));
-    ensure!(
-        balances.iter().sum::<i64>() == BALANCE * ACCOUNT_COUNT.cast_signed()
-            && balances.iter().any(|it| *it != BALANCE),
-        "{balances:?}"
-    );
+    check_bank(&bank).await?;
     let pairs = std::collections::BTreeMap::from_iter(raw.scan(KeyRange::ALL, u32::MAX).await?);
     ensure!(
         count > 0

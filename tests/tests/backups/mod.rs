@@ -13,6 +13,7 @@ mod notice;
 mod owners;
 mod restores;
 mod s3;
+mod times;
 
 use std::{
     fs,

@@ -67,6 +67,7 @@ pub(super) fn settings() -> ClusterSettings {
         is_trimming: true,
         auto_region_bytes: 1 << 30,
         feeds: Box::new(types::feed::Feeds { revision: 9, list: vec![feed()] }),
+        undated: [(WallTime(5), WallTime(9))].into_iter().collect(),
         change_life: Some(Duration::from_secs(70)),
         balance_by: types::Balancing::of(|kind| kind != types::Balance::Load),
         scrub_every: Some(Duration::ZERO),
