@@ -10,6 +10,7 @@ use crate::{
     limits::{EXPIRED_PART, EXPIRING_PART_MIN},
     read::Budget,
     rows::{RegionRows, Walk},
+    timetable::Timetable,
     value,
 };
 
@@ -25,6 +26,15 @@ pub struct Search {
     kept_bytes: u64,
     /// The bytes of those among them that will expire, by the milliseconds until then.
     bytes_by_life: BTreeMap<u64, u64>,
+    timetable: Timetable,
+}
+
+/// The knowledge of a finished search about the values that stay.
+#[derive(Debug)]
+pub struct Findings {
+    /// The time of the next search for the sake of space, if one is needed.
+    pub due: Option<WallTime>,
+    pub timetable: Timetable,
 }
 
 /// The expired pairs of one slice.
@@ -35,10 +45,17 @@ pub struct Removal {
 }
 
 impl Search {
+    /// Begins a search that lists the next values to expire in a timetable of `listed_bytes`.
     #[must_use]
-    pub fn new(region_id: RegionId, range: &KeyRange, expired_by: WallTime) -> Search {
+    pub fn new(region_id: RegionId, range: &KeyRange, expired_by: WallTime, listed_bytes: usize) -> Search {
         let walk = RegionRows::compared(region_id, range).walk_stored();
-        Search { walk, expired_by, kept_bytes: 0, bytes_by_life: BTreeMap::new() }
+        Search {
+            walk,
+            expired_by,
+            kept_bytes: 0,
+            bytes_by_life: BTreeMap::new(),
+            timetable: Timetable::new(listed_bytes),
+        }
     }
 
     #[must_use]
@@ -61,6 +78,7 @@ impl Search {
                     size_bytes += pair_bytes;
                 }
                 Some(life_ms) => {
+                    self.timetable.add(user_key, WallTime(self.expired_by.0 + life_ms));
                     *self.bytes_by_life.entry(round_up(life_ms)).or_default() += pair_bytes;
                     self.kept_bytes += pair_bytes;
                 }
@@ -74,10 +92,14 @@ impl Search {
         }))
     }
 
+    #[must_use]
+    pub fn finish(self) -> Findings {
+        Findings { due: self.next_due(), timetable: self.timetable }
+    }
+
     /// Returns the time by which a quarter of the bytes that stay will have expired, or all that ever will. `None`: these are
     /// not worth reading the region again.
-    #[must_use]
-    pub fn next_due(&self) -> Option<WallTime> {
+    fn next_due(&self) -> Option<WallTime> {
         let expiring_bytes: u64 = self.bytes_by_life.values().sum();
         if expiring_bytes < self.kept_bytes / EXPIRING_PART_MIN {
             return None;
@@ -114,7 +136,7 @@ mod tests {
             })
             .collect();
         let engine = engine_with(rows.iter().map(|(key, stored)| (&key[..], &stored[..])));
-        let (mut search, mut ranges) = (Search::new(RegionId(2), &KeyRange::ALL, NOW), Vec::new());
+        let (mut search, mut ranges) = (Search::new(RegionId(2), &KeyRange::ALL, NOW, 0), Vec::new());
         while !search.is_done() {
             let removal = search.advance(&*engine.snapshot(), &mut Budget::new(3_000)).unwrap();
             if let Some(Removal { command: Command::RemoveExpired { range, .. }, .. }) = removal {

@@ -26,6 +26,7 @@ mod round;
 pub mod rows;
 pub mod session;
 mod time;
+pub mod timetable;
 pub mod txn;
 pub mod value;
 

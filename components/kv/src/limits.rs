@@ -48,6 +48,9 @@ pub const EXPIRED_PART: u64 = 4;
 /// A region in which less than this part of the bytes will ever expire is not searched again for these alone.
 pub const EXPIRING_PART_MIN: u64 = 32;
 
+/// The memory that a timetable needs for a key beside the key itself, in bytes: two half-filled trees, and a shared allocation.
+pub(crate) const TIMETABLE_KEY_OVERHEAD_BYTES: usize = 176;
+
 /// The bytes after which an entry leaves the rest of its commits and locks to the next. Its own size is no bound: a commit names
 /// only keys, and each lock repeats the primary.
 pub const MOVED_BYTES_MAX: usize = 8 << 20;

@@ -34,6 +34,8 @@ pub struct Round {
     /// The feeds of the present entry's region, and the commits of their keys that the journal has not taken yet.
     pub(crate) feeds: Option<Arc<Feeds>>,
     pub(crate) commits: Vec<Commit>,
+    /// Their keys that have expired, likewise.
+    pub(crate) expired: Vec<Vec<u8>>,
     /// Room for the engine key of a read.
     pub(crate) key: Vec<u8>,
     /// Room to encode a row, for all regions.
@@ -85,6 +87,7 @@ impl Round {
         self.moved_bytes = 0;
         self.feeds = None;
         self.commits.clear();
+        self.expired.clear();
         self.remembered.clear();
     }
 

@@ -616,6 +616,24 @@ pub(crate) const EXPIRY_LOOK_INTERVAL: Duration = Duration::from_secs(2);
 /// ... and the number of regions that it looks at each time: a few hundred microseconds.
 pub(crate) const EXPIRY_LOOK_REGIONS_MAX: usize = 2_048;
 
+/// The interval at which an apply worker with regions in feeds removes their expired values ...
+pub(crate) const TIMETABLE_LOOK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// ... the most values that it removes in one region at a time: a few milliseconds of apply ...
+pub(crate) const TIMETABLE_REMOVALS_MAX: usize = 1_024;
+
+/// ... and the interval while there are more.
+pub(crate) const TIMETABLE_LOOK_INTERVAL_BEHIND: Duration = Duration::from_millis(50);
+
+/// The time before a region's first expiry at which its timetable is filled, in milliseconds. Many regions may be due at once.
+pub(crate) const TIMETABLE_LEAD_MS: u64 = 60_000;
+
+/// The large timetables of a store share this part of the ledger's limit, beside the ledger ...
+pub(crate) const TIMETABLE_LEDGER_PART: u64 = 8;
+
+/// ... and any timetable may have these bytes, which hold a few locks.
+pub(crate) const TIMETABLE_BYTES_MIN: usize = 4 << 10;
+
 /// The time for which a store's time must have stayed ahead before values are removed by it. An operator has this long to
 /// correct clocks that have all jumped.
 pub(crate) const EXPIRY_CLOCK_WINDOW: Duration = Duration::from_secs(3_600);

@@ -146,7 +146,7 @@ metrics! {
     SCRUB_BYTES = "sheaf_scrub_bytes_total", Counter, [], "Bytes that this store has hashed to compare replicas.";
     PEERS_QUARANTINED = "sheaf_peers_quarantined_total", Counter, [], "Corrupt replicas that this store has put into quarantine.";
     EXPIRY_SEARCHES = "sheaf_expiry_searches_total", Counter, [], "Regions that their leader has read to find expired values.";
-    EXPIRY_REMOVED_BYTES = "sheaf_expiry_removed_bytes_total", Counter, [], "Bytes of expired pairs that this store has removed as a leader.";
+    EXPIRY_REMOVED_BYTES = "sheaf_expiry_removed_bytes_total", Counter, [], "Bytes of expired pairs that searches of this store have removed.";
     SIZE_SPLITS_WANTED = "sheaf_size_splits_wanted_total", Counter, [], "Reports to placement that a region is too large.";
 
     LIFECYCLE_RECORDS = "sheaf_lifecycle_records_total", Counter, [], "Lifecycle records written.";

@@ -115,6 +115,8 @@ pub enum Feature {
     Feeds,
     /// The questions by which stores confirm their support for waiting reads.
     Confirmations,
+    /// The deletions that the removal of expired values writes into a journal.
+    ExpiryChanges,
 }
 
 impl Feature {
@@ -168,9 +170,7 @@ impl Feature {
             | Feature::QuietHeartbeats
             | Feature::Feeds
             | Feature::DisputeRows => ClusterVersion(4),
-            Feature::Confirmations | Feature::RegionViews | Feature::ClosedRanges | Feature::UndatedTimes => {
-                ClusterVersion(5)
-            }
+            Feature::Confirmations | Feature::RegionViews | Feature::ClosedRanges | Feature::UndatedTimes | Feature::ExpiryChanges => ClusterVersion(5),
         }
     }
 }

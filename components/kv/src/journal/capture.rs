@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use bytes::Bytes;
 use engine::{KvEngine, KvOp};
 use types::{
-    Command, Index, KeyRange, Region,
+    Command, Feature, Index, KeyRange, Region,
     feed::{Change, Edit, Feeds, Position},
     txn::{Timestamp, TxnCommand},
 };
@@ -38,6 +38,9 @@ impl Capture {
     /// Returns whether a command was proposed before its leader knew of a feed. It must be refused.
     #[must_use]
     pub fn lacks_timestamp(&self, command: &Command, scope: &Scope<'_>) -> bool {
+        if matches!(command, Command::RemoveExpired { .. }) && !scope.version.has(Feature::ExpiryChanges) {
+            return false;
+        }
         scope.min_commit_ts.is_zero() && needs_timestamp(command, &self.feeds)
     }
 
@@ -53,9 +56,12 @@ impl Capture {
             let value = value.map(|value| read_value(&key, value, scope, engine, round)).transpose()?;
             Change::put_write(true, &key, value.as_deref(), None, self.row(commit_ts));
         }
+        for key in std::mem::take(&mut round.expired) {
+            Change::put_write(false, &key, None, None, self.row(scope.min_commit_ts));
+        }
         let (batch, ts) = (round.batch(), scope.min_commit_ts);
         let places = std::mem::replace(&mut self.next_place, batch.len())..batch.len();
-        if !needs_timestamp(command, &self.feeds) {
+        if matches!(command, Command::RemoveExpired { .. }) || !needs_timestamp(command, &self.feeds) {
             return Ok(());
         }
         let mut deleted = deletes_range(command);
@@ -134,11 +140,10 @@ pub fn needs_timestamp(command: &Command, feeds: &Feeds) -> bool {
         | Command::Delete { .. }
         | Command::BatchDelete { .. }
         | Command::DeleteRange { .. }
+        | Command::RemoveExpired { .. }
         | Command::CompareAndSwap(_) => true,
         Command::Txn(_) => deletes_range(command).is_some(),
-        Command::Placement(_) | Command::RemoveExpired { .. } | Command::Fence { .. } | Command::Feeds(_) => {
-            false
-        }
+        Command::Placement(_) | Command::Fence { .. } | Command::Feeds(_) => false,
     };
     is_stamped
         && match bounds(command) {

@@ -24,6 +24,7 @@ use super::{
     operations::{AppliedOperations, successors},
     sessions::OpenSessions,
     size::Sizing,
+    timetable::Upcoming,
 };
 use crate::{
     damage,
@@ -46,6 +47,8 @@ pub(crate) struct Applier {
     /// `None` until a client's session is needed.
     pub(super) sessions: Option<Box<OpenSessions>>,
     pub(super) journal: Option<Box<Journal>>,
+    /// Only on the leader of a region in a feed, while values expire there.
+    pub(super) upcoming: Option<Box<Upcoming>>,
     /// The region's fence, while that closes a range.
     pub(super) closing_fence: Option<Arc<fence::Fence>>,
     pub(crate) view: Arc<RegionView>,
@@ -115,6 +118,7 @@ impl Applier {
             is_halted: false,
             waiting: None,
             journal: None,
+            upcoming: None,
             closing_fence: None,
         };
         applier.load_fence(|key| engine.get(key))?;
@@ -288,7 +292,7 @@ impl Applier {
         round: &mut kv::Round,
         effects: &mut Effects,
     ) -> std::result::Result<Result<Outcome>, ApplyError> {
-        let before = self.state.size.begin(round.batch());
+        let (before, first_place) = (self.state.size.begin(round.batch()), round.batch().len());
         let result = match (fence::check(request.owner, scope.region_id, engine, round), &request.session) {
             (Err(error), _) => Err(error),
             (Ok(()), None) => fence::apply(request, scope, engine, round),
@@ -299,6 +303,10 @@ impl Applier {
             }
         };
         self.state.size.note(&request.command, scope.time.present, before, round.batch());
+        if let (Some(upcoming), Ok(_)) = (&mut self.upcoming, &result) {
+            let writes = (first_place..round.batch().len()).filter_map(|place| round.batch().op(place));
+            upcoming.timetable.note(&request.command, scope.time.present, writes);
+        }
         if let (Command::Feeds(feeds), Ok(_)) = (&request.command, &result) {
             self.set_feeds(feeds, engine, round, effects)?;
         }

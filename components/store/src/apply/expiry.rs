@@ -1,17 +1,18 @@
 //! The choice of the regions that are searched for expired values. No write announces an expiry, so the worker looks at its
 //! regions in turn.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, btree_map::Entry};
 
+use kv::expiry::Findings;
 use types::{Instant, RegionId, WallTime};
 
-use super::ApplyWorker;
+use super::{Applier, ApplyWorker};
 use crate::{
     error::Result,
     health::state::own::removal_time,
     limits::{EXPIRY_LOOK_INTERVAL, EXPIRY_LOOK_REGIONS_MAX},
     mail::RemoverMail,
-    size::{Expiring, SizeEstimate},
+    size::SizeEstimate,
     txn::Tenure,
 };
 
@@ -22,7 +23,21 @@ pub(super) struct Searches {
     /// The region with which the next look begins.
     next_region: RegionId,
     /// Within one tenure, neither a snapshot nor a merge brings values that a search has missed.
-    running: BTreeMap<RegionId, Tenure>,
+    pub(super) running: BTreeMap<RegionId, Tenure>,
+    /// `None` while no region here has keys of a feed.
+    pub(super) next_timetable_look: Option<Instant>,
+    /// The timetables that share the memory, as of the last look.
+    pub(super) large_timetable_count: usize,
+}
+
+impl Searches {
+    /// Counts a search of the region as running. Returns false if one runs already.
+    pub(super) fn begin(&mut self, applier: &mut Applier, tenure: Tenure) -> bool {
+        let Entry::Vacant(place) = self.running.entry(applier.region_id()) else { return false };
+        place.insert(tenure);
+        applier.state.size.expiring.begin_search();
+        true
+    }
 }
 
 impl ApplyWorker {
@@ -38,32 +53,40 @@ impl ApplyWorker {
         };
         let mut regions = self.regions.range_mut(searches.next_region..);
         for (region_id, applier) in regions.by_ref().take(EXPIRY_LOOK_REGIONS_MAX) {
+            if applier.announces_expiries(&self.parts) {
+                searches.next_timetable_look.get_or_insert(self.now);
+                continue;
+            }
             let size = &applier.state.size;
             // The first command of an empty region sets its estimate.
             let is_unwritten = applier.state.region_clock == WallTime(0) && *size == SizeEstimate::EMPTY;
             if *region_id != RegionId::PLACEMENT
                 && !is_unwritten
                 && size.expiring.is_due(expired_by, size.estimate().size_bytes)
-                && !searches.running.contains_key(region_id)
                 && let Some(tenure) = applier.view.read(Tenure::of)
+                && searches.begin(applier, tenure)
             {
-                applier.state.size.expiring = Expiring::SEARCHING;
-                searches.running.insert(*region_id, tenure);
                 self.parts.router.remover.send(RemoverMail::Due(*region_id));
             }
         }
         searches.next_region = regions.next().map(|(region_id, _)| *region_id).unwrap_or_default();
     }
 
-    pub(super) fn on_searched(&mut self, region_id: RegionId, result: Result<Option<WallTime>>) {
+    pub(super) fn on_searched(&mut self, region_id: RegionId, result: Result<Box<Findings>>) {
         let tenure = self.searches.running.remove(&region_id);
-        if let (Some(applier), Ok(due)) = (self.regions.get_mut(&region_id), result)
+        let Some(applier) = self.regions.get_mut(&region_id) else { return };
+        if let Ok(found) = result
             && tenure == applier.view.read(Tenure::of)
             && !applier.is_paused()
         {
-            applier.state.size.expiring.on_searched(due);
+            applier.state.size.expiring.on_searched(found.due, found.timetable.first());
+            if let Some(upcoming) = &mut applier.upcoming {
+                upcoming.timetable.complete(found.timetable);
+            }
             // The end of the round writes the estimate into the row.
             self.effects.dirty.insert(region_id);
+        } else {
+            applier.upcoming = None;
         }
     }
 }

@@ -29,8 +29,13 @@ impl Applier {
 
     /// Begins to capture the changes of an entry, if the region has keys of a feed.
     pub(super) fn begin_capture(&self, round: &mut kv::Round) -> Option<Capture> {
+        self.recorded_feeds().map(|feeds| Capture::begin(feeds, round))
+    }
+
+    /// Returns the feeds, if the region has keys of one.
+    pub(super) fn recorded_feeds(&self) -> Option<&Arc<Feeds>> {
         let feeds = &self.journal.as_ref()?.state.feeds;
-        feeds.overlapping(&self.region.range).next().map(|_| Capture::begin(feeds, round))
+        feeds.overlapping(&self.region.range).next().map(|_| feeds)
     }
 
     pub(super) fn end_capture(

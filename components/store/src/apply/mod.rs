@@ -15,6 +15,7 @@ mod lock_waits;
 mod operations;
 mod sessions;
 mod size;
+mod timetable;
 mod token_waits;
 
 use std::collections::BTreeMap;
@@ -106,6 +107,7 @@ impl Worker for ApplyWorker {
         self.lock_waits.expire(self.now, &self.parts);
         self.retry_postponed_counts();
         self.begin_due_searches();
+        self.follow_timetables();
         if std::mem::take(&mut self.effects.has_new_journal) {
             self.parts.router.journal.send(JournalMail::Opened);
         }
@@ -118,6 +120,7 @@ impl Worker for ApplyWorker {
             self.lock_waits.deadline(),
             self.postponed_counts.deadline(),
             Some(self.searches.next_look),
+            self.searches.next_timetable_look,
         ]
         .into_iter()
         .flatten()

@@ -144,6 +144,7 @@ pub(crate) fn encode_apply_state(state: &ApplyState, buffer: &mut Vec<u8>) {
             expiry_due_seconds: state.size.expiring.due_seconds,
             expiring_bytes: state.size.expiring.written_bytes,
             earliest_expiry_seconds: state.size.expiring.earliest_seconds,
+            first_expiry_seconds: state.size.expiring.first_seconds,
         }),
     };
     buffer.clear();
@@ -162,6 +163,7 @@ fn decode_apply_state(row: &[u8]) -> Result<ApplyState, String> {
             due_seconds: size.expiry_due_seconds,
             written_bytes: size.expiring_bytes,
             earliest_seconds: size.earliest_expiry_seconds,
+            first_seconds: size.first_expiry_seconds,
         },
     });
     let (region_clock, own_since) = (WallTime(row.region_clock_millis), WallTime(row.own_since_millis));

@@ -9,6 +9,8 @@
 //!
 //! A range in which scans pass many expired values is searched too, however few of the bytes they are.
 //!
+//! In a feed the apply worker proposes most removals itself, from the timetable that a search has filled (`apply/timetable.rs`).
+//!
 //! No peer drops a value by its own judgement, so replicas cannot disagree.
 
 use std::{
@@ -18,9 +20,12 @@ use std::{
 
 use actor::{Now, Worker};
 use engine::KvEngine;
-use kv::{expiry::Search, read::Budget};
+use kv::{
+    expiry::{Findings, Search},
+    read::Budget,
+};
 use telemetry::names;
-use types::{Epoch, Instant, KeyRange, RegionId, Request, WallTime};
+use types::{Epoch, Instant, KeyRange, RegionId, Request};
 
 use crate::{
     background::{Background, Job, Priority},
@@ -52,7 +57,8 @@ parts! {
 /// The actor that searches one region at a time.
 pub(crate) struct Remover {
     parts: Parts,
-    asked: VecDeque<RegionId>,
+    /// The searches for which an operator or a watch waits.
+    asked: VecDeque<(RegionId, Cause)>,
     /// A region is here at most once for each cause.
     due: VecDeque<(RegionId, Cause)>,
     /// The ranges of the searches for [`Cause::Scans`].
@@ -68,6 +74,13 @@ enum Cause {
     Estimate,
     Operator,
     Scans,
+    Timetable { bytes_max: usize, is_urgent: bool },
+}
+
+impl Cause {
+    fn is_urgent(self) -> bool {
+        matches!(self, Cause::Operator | Cause::Timetable { is_urgent: true, .. })
+    }
 }
 
 /// A search that is under way.
@@ -94,7 +107,13 @@ impl Worker for Remover {
                         self.due.push_back((region_id, Cause::Scans));
                     }
                 },
-                RemoverMail::Asked(region_ids) => self.asked.extend(region_ids),
+                RemoverMail::List { region_id, bytes_max, is_urgent } => {
+                    let queue = if is_urgent { &mut self.asked } else { &mut self.due };
+                    queue.push_back((region_id, Cause::Timetable { bytes_max, is_urgent }));
+                }
+                RemoverMail::Asked(region_ids) => {
+                    self.asked.extend(region_ids.into_iter().map(|region_id| (region_id, Cause::Operator)))
+                }
                 RemoverMail::Removed(result) => self.on_removed(result),
             }
         }
@@ -104,8 +123,8 @@ impl Worker for Remover {
     }
 
     fn deadline(&self) -> Option<Instant> {
-        let is_asked = !self.asked.is_empty()
-            || self.running.as_ref().is_some_and(|running| running.cause == Cause::Operator);
+        let is_asked =
+            !self.asked.is_empty() || self.running.as_ref().is_some_and(|running| running.cause.is_urgent());
         let has_work =
             self.running.as_ref().map_or(is_asked || !self.due.is_empty(), |running| !running.is_removing);
         has_work.then_some(if is_asked { Instant::ZERO } else { self.next_slice })
@@ -126,17 +145,16 @@ impl Remover {
 
     fn take_step(&mut self, began: Instant) {
         let Some(mut running) = self.running.take().or_else(|| self.begin_next(began)) else { return };
-        let priority = Priority::urgent_if(running.cause == Cause::Operator || !self.asked.is_empty());
+        let priority = Priority::urgent_if(running.cause.is_urgent() || !self.asked.is_empty());
         match self.run_slice(began, &mut running) {
             Ok(()) if running.is_removing || !running.search.is_done() => self.running = Some(running),
-            result => self.end(running.region_id, running.cause, result.map(|()| running.search.next_due())),
+            result => self.end(running.region_id, running.cause, result.map(|()| running.search.finish())),
         }
         self.next_slice = self.parts.background.charge(Job::Expiry, priority, began);
     }
 
     fn begin_next(&mut self, now: Instant) -> Option<Running> {
-        let asked = self.asked.pop_front().map(|region_id| (region_id, Cause::Operator));
-        let (region_id, cause) = asked.or_else(|| self.due.pop_front())?;
+        let (region_id, cause) = self.asked.pop_front().or_else(|| self.due.pop_front())?;
         let range = if cause == Cause::Scans { self.passed.remove(&region_id)? } else { KeyRange::ALL };
         let led = self.parts.views.find(region_id).filter(|view| view.is_leader());
         let Some((region, expired_by)) = led.and_then(|view| view.region()).zip(removal_time(
@@ -150,7 +168,8 @@ impl Remover {
         // A split may have taken the keys away since the scan.
         let range = Some(range.intersection(&region.range)).filter(|range| !range.is_empty())?;
         metrics::counter!(names::EXPIRY_SEARCHES).increment(1);
-        let search = Search::new(region_id, &range, expired_by);
+        let listed_bytes = if let Cause::Timetable { bytes_max, .. } = cause { bytes_max } else { 0 };
+        let search = Search::new(region_id, &range, expired_by, listed_bytes);
         Some(Running { region_id, epoch: region.epoch, cause, search, is_removing: false })
     }
 
@@ -198,7 +217,7 @@ impl Remover {
         }
     }
 
-    fn end(&self, region_id: RegionId, cause: Cause, result: Result<Option<WallTime>>) {
+    fn end(&self, region_id: RegionId, cause: Cause, result: Result<Findings>) {
         if let Err(error) = &result {
             tracing::debug!(region = region_id.0, %error, "the search for expired values ends early");
         }
@@ -208,7 +227,8 @@ impl Remover {
                 reclaiming.regions_failed.fetch_add(result.is_err().into(), Ordering::SeqCst);
                 reclaiming.regions_left.fetch_sub(1, Ordering::SeqCst);
             }
-            Cause::Estimate => {
+            Cause::Estimate | Cause::Timetable { .. } => {
+                let result = result.map(Box::new);
                 self.parts.router.send_apply(region_id, ApplyMail::Searched { region_id, result })
             }
             // A part says nothing about the region's next search. After a failure, the next scan reports it again.

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use kv::journal::Trim;
-use types::{Entry, Index, LogPosition, Outcome, RegionId, Term, WallTime, txn::KeyWait};
+use types::{Entry, Index, LogPosition, Outcome, RegionId, Term, txn::KeyWait};
 
 use super::operation::{Effect, RemovedPeer};
 use crate::{
@@ -28,8 +28,8 @@ pub(crate) enum ApplyMail {
     Open(RegionId),
     /// A region was counted; `None`: the count failed.
     Measured { region_id: RegionId, measured: Option<Box<Measured>> },
-    /// A search for expired values has ended. The result is the time of the next one, if one is needed.
-    Searched { region_id: RegionId, result: crate::error::Result<Option<WallTime>> },
+    /// A search for expired values has ended.
+    Searched { region_id: RegionId, result: crate::error::Result<Box<kv::expiry::Findings>> },
     /// The oldest rows of these regions' journals go.
     Trim(Vec<(RegionId, Trim)>),
     /// A request for locks queues behind an older transaction that waits for this key.

@@ -47,6 +47,8 @@ pub(crate) enum SizeMail {
 pub(crate) enum RemoverMail {
     /// The region's apply worker wants a search, whenever there is time.
     Due(RegionId),
+    /// It wants a search that fills a timetable.
+    List { region_id: RegionId, bytes_max: usize, is_urgent: bool },
     /// Scans have passed many expired values in this range.
     Passed(RegionId, KeyRange),
     /// An operator waits for searches of these regions.

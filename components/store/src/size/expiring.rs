@@ -12,28 +12,41 @@ pub(crate) struct Expiring {
     pub(crate) written_bytes: u32,
     /// ... and the earliest expiry among them, if there are any.
     pub(crate) earliest_seconds: u32,
+    /// No value expires before this time, however small it is. Zero: it is not known.
+    pub(crate) first_seconds: u32,
 }
 
 impl Expiring {
     /// The estimate in a row of format 1. A search is due, and no write changes that.
-    pub(crate) const UNKNOWN: Expiring = Expiring { due_seconds: 0, ..Expiring::NEVER };
+    pub(crate) const UNKNOWN: Expiring = Expiring { due_seconds: 0, first_seconds: 0, ..Expiring::NEVER };
 
     /// The estimate of a region in which nothing expires.
     pub(crate) const NEVER: Expiring =
-        Expiring { due_seconds: u32::MAX, written_bytes: 0, earliest_seconds: 0 };
+        Expiring { due_seconds: u32::MAX, written_bytes: 0, earliest_seconds: 0, first_seconds: u32::MAX };
 
-    /// The estimate while a search runs. If it fails, the next one is due at once.
-    pub(crate) const SEARCHING: Expiring = Expiring { due_seconds: 1, ..Expiring::NEVER };
+    /// Notes that a search begins. If it fails, the next one is due at once.
+    pub(crate) fn begin_search(&mut self) {
+        *self = Expiring { due_seconds: 1, first_seconds: self.first_seconds, ..Expiring::NEVER };
+    }
 
     /// Counts bytes that expire at `end` or later.
     pub(crate) fn note(&mut self, size_bytes: u64, end: WallTime) {
         let written_bytes = u32::try_from(size_bytes).unwrap_or(u32::MAX);
-        *self = self.join(Expiring { written_bytes, earliest_seconds: seconds(end), ..Expiring::NEVER });
+        let earliest_seconds = seconds(end);
+        let first_seconds = if written_bytes > 0 { earliest_seconds } else { u32::MAX };
+        *self = self.join(Expiring { written_bytes, earliest_seconds, first_seconds, ..Expiring::NEVER });
     }
 
     /// Takes the result of the search.
-    pub(crate) fn on_searched(&mut self, due: Option<WallTime>) {
+    pub(crate) fn on_searched(&mut self, due: Option<WallTime>, first: WallTime) {
         self.due_seconds = due.map_or(u32::MAX, seconds).max(1);
+        let written = if self.written_bytes > 0 { self.earliest_seconds } else { u32::MAX };
+        self.first_seconds = seconds(first).min(written);
+    }
+
+    /// Returns whether any value may have expired by `time`.
+    pub(crate) fn may_begin_by(self, time: WallTime) -> bool {
+        self.first_seconds < u32::MAX && u64::from(self.first_seconds) <= time.0 / 1_000
     }
 
     /// Returns whether a region of this size may have enough values that have expired by `now`.
@@ -56,6 +69,7 @@ impl Expiring {
             due_seconds,
             written_bytes: self.written_bytes.saturating_add(other.written_bytes),
             earliest_seconds: written.map(|part| part.earliest_seconds).min().unwrap_or(0),
+            first_seconds: self.first_seconds.min(other.first_seconds),
         }
     }
 }
@@ -80,7 +94,7 @@ mod tests {
         assert_eq!(due(expiring), None);
         expiring.note(20, WallTime(50_000));
         assert_eq!(due(expiring), Some(30));
-        expiring.on_searched(Some(WallTime(10_000)));
+        expiring.on_searched(Some(WallTime(10_000)), WallTime(5_000));
         assert_eq!(due(expiring), Some(10));
         assert!(!Expiring::NEVER.is_due(WallTime(u64::MAX), 0));
     }

@@ -21,7 +21,7 @@ const OF_TXN: u8 = 128;
 /// The effect of a write.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Edit {
-    /// No further change follows when the value expires.
+    /// From cluster version 5 on, a deletion follows a few seconds after the value has expired.
     Put {
         key: Bytes,
         value: Bytes,

@@ -2,6 +2,7 @@
 
 mod backlog;
 mod consumer;
+mod expiries;
 mod schedules;
 
 use std::time::Duration;
@@ -159,7 +160,7 @@ fn a_watch_gets_effects_and_not_requests() {
         (0..2).for_each(|_| run(&mut cluster, CHILD, commit.clone()));
     }
     run(&mut cluster, CHILD, TxnCommand::DeleteRange(KeyRange::new("r", "s")));
-    assert_eq!(consumer.drain(&mut cluster), Ok(format!("p=1 -p t=brief q=2 -o..x r={large} -r -r..s")));
+    assert_eq!(consumer.drain(&mut cluster), Ok(format!("p=1 -p t=brief -t q=2 -o..x r={large} -r -r..s")));
 }
 
 #[test]
