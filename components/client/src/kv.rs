@@ -273,7 +273,23 @@ impl Client {
         expected: Option<Bytes>,
         replacement: Option<Bytes>,
     ) -> Result<Swap> {
-        let swap = CompareAndSwap { key: key.into(), expected, replacement, ttl_seconds: 0 };
+        self.run_swap(CompareAndSwap { key: key.into(), expected, replacement, ttl_seconds: 0 }).await
+    }
+
+    /// Swaps like [`Client::compare_and_swap`], and lets the new value expire as [`Client::put_with_ttl`] does.
+    pub async fn compare_and_swap_with_ttl(
+        &self,
+        key: impl Into<Bytes>,
+        expected: Option<Bytes>,
+        replacement: impl Into<Bytes>,
+        ttl: Duration,
+    ) -> Result<Swap> {
+        let replacement = Some(replacement.into());
+        self.run_swap(CompareAndSwap { key: key.into(), expected, replacement, ttl_seconds: seconds(ttl) })
+            .await
+    }
+
+    async fn run_swap(&self, swap: CompareAndSwap) -> Result<Swap> {
         let reply = self.run(Work::CompareAndSwap(swap)).await?;
         let Reply::Written(Outcome::Swapped { is_swapped, previous }) = reply else {
             return Err(Error::Undetermined(OTHER_KIND));

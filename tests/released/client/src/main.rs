@@ -75,6 +75,7 @@ async fn write(client: Client) -> client::Result<()> {
     let (): () = client.delete_range(KeyRange::new("x", "y")).await?;
     let Swap { is_swapped, previous, .. } = client.compare_and_swap("a", None, Some("1".into())).await?;
     let swap: (bool, Option<Bytes>) = (is_swapped, previous);
+    let _: Swap = client.compare_and_swap_with_ttl("f", None, "1", Duration::from_secs(60)).await?;
     let mut write: Write = client.begin(Work::Delete { key: "e".into() });
     let replies: [Reply; 2] = [write.run().await?, client.run(Work::Get { key: "e".into() }).await?];
     println!("{swap:?} {replies:?}");
