@@ -1,14 +1,15 @@
 //! Watches on real stores: the command, the rights, and consumers that are slow or many.
 
-use std::{collections::BTreeMap, fs, time::Duration};
+use std::{collections::BTreeMap, fs, process::Stdio, time::Duration};
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use client::{Bytes, Client, Cursor, Edit, KeyMode, KeyRange, Watch, WatchError};
 use proto::changes::{WatchRequest, changes_client::ChangesClient};
+use rustix::process::{Pid, Signal, kill_process};
 use script::by_tier;
 use serde_json::Value;
-use tests::{Cluster, Options, eventually, noise};
-use tokio::time::timeout;
+use tests::{Cluster, Options, Verb, eventually, noise};
+use tokio::{io::AsyncReadExt, time::timeout};
 use tonic::transport::Endpoint;
 
 const TIMEOUT: Duration = Duration::from_secs(120);
@@ -68,22 +69,64 @@ async fn next_edits(watch: &mut Watch) -> Result<Vec<Edit>> {
     anyhow::bail!("no change comes")
 }
 
-/// Repeats `key watch` until it has printed as much as expected.
-async fn assert_prints(cluster: &Cluster, line: &str, expected: &[&str]) -> Result<()> {
-    let mut printed = Vec::new();
-    for _ in 0..30 {
-        for text in cluster.sheaf(&format!("{line} --exit-after 3s"), 0).await?.output.lines() {
-            let fields: Value = serde_json::from_str(text)?;
-            printed.push(
-                Vec::from_iter(["type", "key", "value"].iter().filter_map(|it| fields[it].as_str()))
-                    .join(" "),
-            );
+/// Runs `key watch` up to the present, and returns its lines.
+async fn assert_prints(cluster: &Cluster, line: &str, expected: &[&str]) -> Result<Vec<Value>> {
+    let output = cluster.sheaf(&format!("{line} --until-now"), 0).await?.output;
+    let lines = output.lines().map(serde_json::from_str).collect::<Result<Vec<Value>, _>>()?;
+    let show = |line: &Value| {
+        Vec::from_iter(["type", "key", "value"].iter().filter_map(|it| line[it].as_str())).join(" ")
+    };
+    assert_eq!(Vec::from_iter(lines.iter().map(show)), expected);
+    Ok(lines)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_scan_shows_expiries_and_a_waiter_sees_the_holder_of_a_lock_go() -> Result<()> {
+    let cluster = Cluster::start(Options::default()).await?;
+    let (client, hour) = (cluster.client().await?, Duration::from_hours(1));
+    client.put("large", noise(0, 100_000)).await?;
+    client.put("lock/lasting", "eve").await?;
+    ensure!(client.compare_and_swap_with_ttl("lock/report", None, "ada", hour).await?.is_swapped);
+    cluster.sheaf("feed create locks --prefix lock/ --yes", 0).await?;
+    let expected = ["put lock/lasting eve", "put lock/report ada"];
+    let lines = assert_prints(&cluster, "key watch --prefix lock/ --scan", &expected).await?;
+    ensure!(lines[0]["expires_at"].is_null() && lines[1]["expires_at"].is_string(), "{lines:?}");
+
+    let mut watch = client.watch(KeyRange::with_prefix(b"lock/"), None);
+    watch.next().await?;
+    ensure!(!client.compare_and_swap_with_ttl("lock/report", None, "bob", hour).await?.is_swapped);
+    let second = Duration::from_secs(1);
+    ensure!(
+        client.compare_and_swap_with_ttl("lock/report", Some("ada".into()), "ada", second).await?.is_swapped
+    );
+    let gone = Edit::Delete { key: "lock/report".into() };
+    while !timeout(TIMEOUT, next_edits(&mut watch)).await??.contains(&gone) {}
+    ensure!(client.compare_and_swap_with_ttl("lock/report", None, "bob", hour).await?.is_swapped);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_command_ends_without_success_if_nothing_answers_or_nobody_reads() -> Result<()> {
+    let cluster = Cluster::start(Options { stores: 1, ..Options::default() }).await?;
+    let unanswered = cluster.sheaf("key watch --exit-after 1s", 7).await?;
+    ensure!(unanswered.error.contains("before any answer"), "{unanswered:?}");
+    cluster.sheaf("feed create all --yes", 0).await?;
+    cluster.client().await?.batch_put((0..200).map(|at| (format!("key-{at}"), "v".repeat(2_000)))).await?;
+    for (time, has_signal, code) in [("1h", true, 130), ("3s", false, 7)] {
+        let mut command = Verb::command()?;
+        command.args(["key", "watch", "--scan", "--exit-after", time, "--addr", &cluster.addresses()[0]]);
+        let mut watch = command.stdout(Stdio::piped()).stderr(Stdio::null()).spawn()?;
+        let mut output = watch.stdout.take().context("its output")?;
+        if has_signal {
+            timeout(TIMEOUT, output.read_u8()).await??;
+            let pid = watch.id().and_then(|id| Pid::from_raw(id.cast_signed())).context("it runs")?;
+            kill_process(pid, Signal::TERM)?;
         }
-        if printed.len() >= expected.len() {
-            break;
-        }
+        assert_eq!(timeout(TIMEOUT, watch.wait()).await??.code(), Some(code));
+        let mut rest = String::new();
+        output.read_to_string(&mut rest).await?;
+        ensure!(rest.is_empty() || rest.ends_with("}\n"), "the last line is cut");
     }
-    assert_eq!(printed, expected);
     Ok(())
 }
 
@@ -123,7 +166,8 @@ async fn the_command_resumes_at_its_cursor_or_says_why_it_cannot() -> Result<()>
 async fn a_client_watches_only_its_prefix_and_only_while_it_may() -> Result<()> {
     let cluster = Cluster::start(Options { has_tls: true, ..Options::default() }).await?;
     cluster.cert("client app --prefix app/")?;
-    cluster.sheaf_as("app", "feed create all --yes", 5).await?;
+    let refused = cluster.sheaf_as("app", "feed create all --yes", 5).await?;
+    ensure!(refused.error.contains("needs the role operator"), "{refused:?}");
     cluster.sheaf("feed create all --yes", 0).await?;
     let (operator, app, own) =
         (cluster.client().await?, cluster.client_as("app").await?, KeyRange::with_prefix(b"app/"));

@@ -1,6 +1,6 @@
 //! `sheaf feed`: the key ranges whose changes the regions record.
 
-use proto::placement::{ChangeSettings, rehearse::Change};
+use proto::placement::{ChangeSettings, Rehearse, rehearse::Change};
 use serde_json::json;
 use types::{ClusterSettings, KeyMode, KeyRange, feed::FeedsChange, memcomparable::encode_range};
 
@@ -122,7 +122,13 @@ async fn drop_feed(changing: &Changing, name: &str) -> Result<Code> {
 
 async fn connect(changing: &Changing) -> Result<(Context, ClusterSettings)> {
     let context = changing.endpoints.context()?;
-    let settings = settings_of(&context.settings().await?.1);
+    let status = context.settings().await;
+    if status.as_ref().is_err_and(|failure| failure.code() == Code::Refused) {
+        // That refusal names the role for reading. An empty rehearsal changes nothing, and its refusal names the role for a change.
+        let empty = Rehearse { change: Some(Change::ChangeSettings(ChangeSettings::default())) };
+        context.request("change the feeds", async |mut admin| admin.rehearse(empty.clone()).await).await?;
+    }
+    let settings = settings_of(&status?.1);
     Ok((context, settings))
 }
 

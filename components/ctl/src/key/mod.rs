@@ -3,6 +3,7 @@
 mod export;
 mod file;
 mod import;
+mod printer;
 mod single;
 mod watch;
 
