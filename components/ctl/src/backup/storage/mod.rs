@@ -4,6 +4,7 @@ mod directory;
 pub(super) mod key;
 mod retry;
 mod s3;
+mod signature;
 mod upload;
 
 use std::{
