@@ -117,10 +117,10 @@ impl Bucket {
             Method::PUT => state.objects.insert(name.to_owned(), body),
             Method::DELETE => state.objects.remove(name),
             _ => {
-                return state
-                    .objects
-                    .get(name)
-                    .map_or_else(|| response(404, Bytes::new()), |bytes| response(200, bytes.clone()));
+                return state.objects.get(name).map_or_else(
+                    || response(404, "<Error><Code>NoSuchKey</Code></Error>".into()),
+                    |bytes| response(200, bytes.clone()),
+                );
             }
         };
         response(200, Bytes::new())

@@ -11,6 +11,7 @@ mod instant;
 mod limits;
 mod notice;
 mod owners;
+mod requests;
 mod restores;
 mod s3;
 mod times;

@@ -121,7 +121,7 @@ impl Kubernetes {
             "kubectl create namespace strict; kubectl label namespace strict pod-security.kubernetes.io/warn=restricted",
         )?;
         let judge = |edit: &str| {
-            let manifests = "sheaf generate kubernetes --namespace strict --name no --stores 200 --keys txn --disk 1.5TiB --continuous-backup";
+            let manifests = "sheaf generate kubernetes --namespace strict --name no --stores 200 --keys txn --disk 1.5TiB --continuous-backup --backup-service-account vault";
             shell(self.folder(), &format!("{manifests} | sed '{edit}' | kubectl apply --dry-run=server -f -"))
         };
         let judged = judge("")?;

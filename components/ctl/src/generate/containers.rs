@@ -41,24 +41,35 @@ pub struct Kubernetes {
     /// Add a Deployment that runs `backup follow`.
     #[arg(long)]
     continuous_backup: bool,
+    /// Run backups under this service account, which must exist, and let them use its role in the cloud in place of keys.
+    #[arg(long, value_name = "NAME", value_parser = name_within::<63>)]
+    backup_service_account: Option<String>,
 }
 
 pub(super) fn kubernetes(flags: &Kubernetes) -> String {
-    let Kubernetes { cluster: cluster @ Cluster { name, .. }, namespace, disk, memory, continuous_backup } =
-        flags;
+    let Kubernetes {
+        cluster: cluster @ Cluster { name, .. },
+        namespace,
+        disk,
+        memory,
+        continuous_backup,
+        backup_service_account,
+    } = flags;
     let initial_stores =
         (0..INITIAL_STORE_COUNT).map(|at| format!("{name}-{at}.{name}-stores.{namespace}.svc:{PORT}"));
     let flags = "--name <name> --namespace <namespace> --image <image> --stores <stores> --keys <keys> --disk <disk>B --memory <memory>B";
     let (flag, follow) =
         if *continuous_backup { (" --continuous-backup", include_str!("follow.yml")) } else { ("", "") };
-    fill(
-        &(include_str!("kubernetes.yml").replace("<flags>", &[flags, flag].concat()) + follow),
-        cluster,
-        initial_stores,
-    )
-    .replace("<namespace>", namespace)
-    .replace("<disk>", &format!("{disk}Mi"))
-    .replace("<memory>", &format!("{memory}Mi"))
+    let account_flag =
+        if backup_service_account.is_some() { " --backup-service-account <account>" } else { "" };
+    let text =
+        include_str!("kubernetes.yml").replace("<flags>", &[flags, flag, account_flag].concat()) + follow;
+    let for_account = |line: &&str| backup_service_account.is_some() || !line.contains("<account>");
+    fill(&text.split_inclusive('\n').filter(for_account).collect::<String>(), cluster, initial_stores)
+        .replace("<account>", backup_service_account.as_deref().unwrap_or_default())
+        .replace("<namespace>", namespace)
+        .replace("<disk>", &format!("{disk}Mi"))
+        .replace("<memory>", &format!("{memory}Mi"))
 }
 
 pub(super) fn compose(cluster: &Cluster) -> String {

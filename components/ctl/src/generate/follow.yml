@@ -16,6 +16,7 @@ spec:
         fsGroup: 999
         fsGroupChangePolicy: OnRootMismatch
         seccompProfile: { type: RuntimeDefault }
+      serviceAccountName: "<account>"
       automountServiceAccountToken: false
       enableServiceLinks: false
       containers:
@@ -32,6 +33,7 @@ spec:
           env:
             - { name: SHEAF_CLUSTER, value: "<join>" }
             - { name: SHEAF_CERTS, value: /etc/sheaf/certs }
+            - { name: SHEAF_INSTANCE_ROLE, value: "true" } # the role of <account>
           securityContext: { allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: { drop: [ALL] } }
           volumeMounts:
             - { name: certs, mountPath: /etc/sheaf/certs, readOnly: true }

@@ -48,7 +48,8 @@ StartLimitBurst=12
 [Service]
 Type=oneshot
 User=sheaf
-# REPOSITORY, SHEAF_CLUSTER, SHEAF_CERTS, SHEAF_BACKUP_KEY_FILE, and the AWS_ variables of a bucket. Only root needs to read this file.
+# REPOSITORY, SHEAF_CLUSTER, SHEAF_CERTS, SHEAF_BACKUP_KEY_FILE, and the AWS_ variables of a bucket.
+# SHEAF_INSTANCE_ROLE=true uses the role of this machine in place of keys. Only root needs to read this file.
 EnvironmentFile=/etc/sheaf-backup.env
 # Arms the alert SheafBackupOverdue. It is refused once the cluster has an age.
 ExecStartPre=-/usr/local/bin/sheaf setting set backup_max_age 26h --expect never --yes

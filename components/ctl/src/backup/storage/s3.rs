@@ -1,10 +1,10 @@
 //! The client of a bucket. Only this file sees credentials. A flag goes before S3's variable, and that before the general one.
 
-use std::{env, ffi::OsStr, fs, path::PathBuf, time::Duration};
+use std::{env, ffi::OsStr, fs, path::PathBuf, sync::Arc, time::Duration};
 
 use clap::{
     Arg, Command,
-    builder::{StringValueParser, TypedValueParser},
+    builder::{BoolishValueParser, StringValueParser, TypedValueParser},
     parser::ValueSource,
 };
 use object_store::{
@@ -14,7 +14,7 @@ use object_store::{
     prefix::PrefixStore,
 };
 
-use super::{retry::Connector, shell_word};
+use super::{retry::Connector, shell_word, signature::Signer};
 use crate::{Code, Failure, Result};
 
 /// The variables with the key's id, the key, and the token of a session.
@@ -23,8 +23,13 @@ const SECRET_VARIABLES: [&str; 3] = ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY
 /// The variables with the address of the server. The first one that is set wins.
 const ENDPOINT_VARIABLES: [&str; 3] = ["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL", "AWS_ENDPOINT"];
 
-/// The longest time of retries. They share a signature, which S3 takes for 15 minutes.
-const RETRY_TIME_MAX: Duration = Duration::from_secs(14 * 60);
+/// The variables, beside `AWS_SSE_…`, that say what a bucket requires of a request.
+const BUCKET_VARIABLES: [&str; 4] = [
+    "AWS_SERVER_SIDE_ENCRYPTION",
+    "AWS_CHECKSUM_ALGORITHM",
+    "AWS_VIRTUAL_HOSTED_STYLE_REQUEST",
+    "AWS_REQUEST_PAYER",
+];
 
 /// The flags of a bucket.
 #[derive(Debug, clap::Args)]
@@ -39,11 +44,11 @@ pub(super) struct Flags {
     /// The certificates to trust, in PEM. Default: `AWS_CA_BUNDLE`, or else those of the system.
     #[arg(long, value_name = "FILE", help_heading = "S3")]
     s3_ca_file: Option<PathBuf>,
-    /// The time limit for retrying a failed request, up to 14min.
-    #[arg(long, value_name = "DURATION", default_value = "10min", value_parser = parse_retry_time, help_heading = "S3")]
+    /// The time limit for retrying a failed request.
+    #[arg(long, value_name = "DURATION", default_value = "10min", value_parser = input::duration, help_heading = "S3")]
     s3_retry_for: Duration,
     /// Get credentials from the cloud's metadata service, using the role of this machine or pod.
-    #[arg(long, help_heading = "S3")]
+    #[arg(long, env = "SHEAF_INSTANCE_ROLE", value_parser = BoolishValueParser::new(), help_heading = "S3")]
     instance_role: bool,
 }
 
@@ -79,10 +84,12 @@ impl Flags {
         }
         let prefix = Path::parse(prefix).map_err(|error| usage("the prefix is malformed").because(&error))?;
         let region = self.s3_region.as_deref().and_then(filled).or_else(|| variable("AWS_DEFAULT_REGION"));
+        let signer =
+            Signer { region: region.unwrap_or_else(|| "us-east-1".to_owned()), credentials: Arc::default() };
         let mut builder = self
             .environment()?
             .with_bucket_name(bucket)
-            .with_region(region.as_deref().unwrap_or("us-east-1"))
+            .with_region(&signer.region)
             .with_disable_bulk_delete(true)
             .with_retry(RetryConfig { max_retries: 0, ..RetryConfig::default() });
         let mut has_tls = true;
@@ -101,13 +108,18 @@ impl Flags {
             has_tls = !is_plain || self.instance_role;
         }
         let roots = if has_tls { self.roots()? } else { Some(Vec::new()) };
-        builder = builder.with_http_connector(Connector { roots, retry_time: self.s3_retry_for });
+        builder = builder.with_http_connector(Connector {
+            roots,
+            retry_time: self.s3_retry_for,
+            signer: signer.clone(),
+        });
         // It fails only if the process has a provider already.
         #[expect(deprecated, reason = "it lacks a post-quantum key exchange: see decision 0035")]
         drop(rustls::crypto::ring::default_provider().install_default());
         let store = builder
             .build()
             .map_err(|error| usage("could not set up the S3 client").because(&error).without(&secrets()))?;
+        signer.credentials.get_or_init(|| Arc::clone(store.credentials()));
         Ok(Box::new(PrefixStore::new(store, prefix)))
     }
 
@@ -135,7 +147,7 @@ impl Flags {
         }
         if !self.instance_role && SECRET_VARIABLES[..2].iter().any(|name| variable(name).is_none()) {
             return Err(usage("there are no credentials for S3").hint(
-                "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or pass --instance-role in a cloud. Profiles are not \
+                "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or in a cloud pass --instance-role or set SHEAF_INSTANCE_ROLE=true. Profiles are not \
                  read: `aws configure export-credentials --format env` prints their keys",
             ));
         }
@@ -143,7 +155,7 @@ impl Flags {
         let is_heeded = |name: &str| {
             SECRET_VARIABLES.contains(&name)
                 || name.starts_with("AWS_SSE_")
-                || name == "AWS_SERVER_SIDE_ENCRYPTION"
+                || BUCKET_VARIABLES.contains(&name)
         };
         // The library's own reader would take an empty variable for a value.
         let names = env::vars_os()
@@ -205,11 +217,4 @@ fn filled(text: &str) -> Option<String> {
 
 fn usage(text: &str) -> Failure {
     Failure::new(Code::Usage, text)
-}
-
-fn parse_retry_time(text: &str) -> std::result::Result<Duration, String> {
-    let time = input::duration(text)?;
-    (time <= RETRY_TIME_MAX)
-        .then_some(time)
-        .ok_or_else(|| "it is above 14min, after which S3 refuses a signature".to_owned())
 }
