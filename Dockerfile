@@ -1,8 +1,9 @@
-# docker build -t sheaf .
+# docker build --build-arg BUILD_COMMIT=$(git describe --always --dirty) -t sheaf .
 FROM rust:1.95-bookworm AS build
 WORKDIR /src
 COPY . .
 ARG PROFILE=production
+ARG BUILD_COMMIT
 RUN make build && make install DESTDIR=/image
 
 FROM debian:bookworm-slim

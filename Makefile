@@ -25,8 +25,8 @@ check: lint-commits           ## the everyday command: format, layout, and Clipp
 	cargo --quiet tidy
 	scripts/check.sh $(BASE) $(CRATES)
 
-# `sheaf version` prints it.
-demo build: export BUILD_COMMIT = $(shell git describe --always --dirty 2>/dev/null)
+# `sheaf version` prints it. The build of an image has no .git, and sets it.
+demo build: export BUILD_COMMIT ?= $(shell git describe --always --dirty 2>/dev/null)
 
 demo:                         ## three stores under load, until Ctrl-C (ARGS="--exit-after 10s" ends by itself)
 	@scripts/setup.sh
