@@ -69,6 +69,14 @@ impl OwnStore for Process {
         Ok(self.running.call(MoveSafePoints { txn, gc, ..MoveSafePoints::default() }).await?)
     }
 
+    fn is_watched(&self, lock: &Lock) -> bool {
+        self.running.store.is_in_feed(&lock.key)
+    }
+
+    fn on_pushed(&self, lock: &Lock, ts: Timestamp) {
+        self.running.store.on_pushed(lock, ts);
+    }
+
     fn on_oldest_lock(&self, oldest: Option<(Timestamp, Duration)>) {
         *self.oldest_lock.lock() = oldest;
     }

@@ -61,7 +61,7 @@ impl Loader {
         self.0.run_as_transactions(Work::BatchPut { pairs }, options).await
     }
 
-    /// Removes the versions and locks of a range, whatever transactions are under way.
+    /// Removes the versions and locks of a range. A restore first calls [`Loader::end_locks`].
     pub async fn destroy(&self, range: KeyRange) -> Result<()> {
         Ok(txn::destroy(&self.0, range).await?)
     }

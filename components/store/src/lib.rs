@@ -121,5 +121,5 @@ pub use request::{
     admin::{AdminAction, AdminRequest, LastSplit, SplitKeys},
 };
 pub use stages::Stages;
-pub use txn::{Contention, LockWait};
+pub use txn::{Contention, LockWait, gates::DeletionGate};
 pub use view::RegionStatus;

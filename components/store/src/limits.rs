@@ -653,6 +653,9 @@ pub(crate) const LOCK_WAIT_MAX: Duration = Duration::from_secs(1);
 /// The locks that one step of a request without keys looks at. Their keys fit into a command.
 pub(crate) const RESOLVED_KEYS_MAX: u32 = 256;
 
+/// The time for which a store remembers a push. The lock resolver repeats it each second while the transaction has locks.
+pub(crate) const PUSH_LIFE_MS: u64 = 30_000;
+
 /// The interval at which the collector looks for regions that it has not searched since the safe point moved.
 pub(crate) const COLLECT_LOOK_INTERVAL: Duration = Duration::from_secs(10);
 

@@ -117,6 +117,8 @@ pub enum Feature {
     Confirmations,
     /// The deletions that the removal of expired values writes into a journal.
     ExpiryChanges,
+    /// Range deletions that keep the status records, and beside a feed first end the transactions of their keys.
+    SettledDeletions,
 }
 
 impl Feature {
@@ -170,7 +172,7 @@ impl Feature {
             | Feature::QuietHeartbeats
             | Feature::Feeds
             | Feature::DisputeRows => ClusterVersion(4),
-            Feature::Confirmations | Feature::RegionViews | Feature::ClosedRanges | Feature::UndatedTimes | Feature::ExpiryChanges => ClusterVersion(5),
+            Feature::Confirmations | Feature::RegionViews | Feature::ClosedRanges | Feature::UndatedTimes | Feature::ExpiryChanges | Feature::SettledDeletions => ClusterVersion(5),
         }
     }
 }

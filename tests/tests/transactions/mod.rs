@@ -12,6 +12,7 @@ mod refusals;
 mod stock_client;
 mod unknown_outcome;
 mod versions;
+mod watched;
 
 use std::time::Duration;
 

@@ -17,7 +17,7 @@ mod status;
 
 use engine::KvEngine;
 use types::{
-    KeyRange, Outcome,
+    Feature, KeyRange, Outcome,
     txn::{Timestamp, TxnCommand, TxnOutcome},
 };
 
@@ -106,9 +106,7 @@ impl<'a> Handler<'a> for Step<'a> {
             TxnCommand::Archive(request) => archive::apply(request, &mut rows)?,
             TxnCommand::Collect(request) => collect::apply(request, &mut rows)?,
             TxnCommand::DeleteRange(range) => {
-                for range in TxnRow::ALL.map(|row| row.range(range)) {
-                    round.batch_mut().delete_range(&[&range.start_key], &[&range.end_key]);
-                }
+                delete_range(range, scope, round);
                 return Ok(TxnOutcome::Done.into());
             }
         };
@@ -116,6 +114,16 @@ impl<'a> Handler<'a> for Step<'a> {
             rows.write();
         }
         Ok(outcome.into())
+    }
+}
+
+/// Removes the rows of a range. The status records stay until they are due: without that of a rollback, a late prewrite would let its
+/// transaction commit a part of its keys.
+fn delete_range(range: &KeyRange, scope: &Scope<'_>, round: &mut Round) {
+    let keeps_records = scope.version.has(Feature::SettledDeletions);
+    for kind in TxnRow::ALL.into_iter().filter(|kind| !(keeps_records && *kind == TxnRow::Mark)) {
+        let rows = kind.range(range);
+        round.batch_mut().delete_range(&[&rows.start_key], &[&rows.end_key]);
     }
 }
 

@@ -28,7 +28,7 @@ use crate::{
     request::{Admitted, Responder},
     shared::Shared,
     stages::StageTimes,
-    txn::Tenure,
+    txn::{Tenure, gates::range_to_gate},
 };
 
 /// The outcomes of proposals, as committed entries decide them.
@@ -249,7 +249,7 @@ impl Peer {
         if !shared.version.get().has(Feature::Support) {
             self.compat.note_request(now.monotonic);
         }
-        let batch = queue.take_batch(now.monotonic, self.region_id);
+        let batch = self.take_batch(now.monotonic, shared);
         let (write_count, size_bytes) = (batch.len(), batch.iter().map(|write| write.size_bytes).sum());
         let mut batch = batch.into_iter().peekable();
         let index_before = self.group.last().index;
@@ -271,6 +271,34 @@ impl Peer {
                 write_count,
                 size_bytes,
             });
+        }
+    }
+
+    /// Takes the writes to propose next, and refuses those that a gate stops. No earlier check would do: an overloaded queue changes
+    /// the order of its writes.
+    fn take_batch(&mut self, now: Instant, shared: &Shared) -> Vec<QueuedWrite> {
+        loop {
+            let queue = &mut self.requests.get_or_insert_default().proposals.waiting;
+            let mut batch = queue.take_batch(now, self.region_id);
+            if batch.iter().all(|write| write.request.command.txn().is_none()) {
+                return batch;
+            }
+            let (gates, version) =
+                (shared.txns.gates.of(self.region_id, self.tenure()), shared.version.get());
+            let refusal = |QueuedWrite { request, .. }: &QueuedWrite| {
+                gates.refusal(
+                    request,
+                    range_to_gate(request, version, || self.view.knows_feeds(&shared.journals)),
+                )
+            };
+            let mut errors = Vec::new();
+            let refused = Vec::from_iter(
+                batch.extract_if(.., |write| refusal(write).map(|it| errors.push(it)).is_some()),
+            );
+            refused.into_iter().zip(errors).for_each(|(write, error)| write.responder.reply(Err(error)));
+            if !batch.is_empty() {
+                return batch;
+            }
         }
     }
 

@@ -8,9 +8,13 @@
 //! | `../handle/txn/barriers.rs` | orders the reads of followers like the leader's own |
 //! | `../apply/lock_waits.rs` | lets requests wait for locks, the oldest first |
 //! | `unfinished.rs` | goes on with steps that take several entries |
+//! | `gates.rs` | keeps prewrites from a range that is being deleted beside a feed |
+//! | `pushes.rs` | lets watches pass the locks of long transactions |
 //! | `../job/collector.rs` | removes old versions, and archives deletions |
 
+pub(crate) mod gates;
 pub(crate) mod max_ts;
+mod pushes;
 pub(crate) mod unconfirmed;
 pub(crate) mod unfinished;
 
@@ -27,7 +31,7 @@ use types::{
     txn::{KeyError, SafePoints, Timestamp, TxnCommand, TxnOutcome, Wait},
 };
 
-use self::{max_ts::MaxTsTable, unconfirmed::Unconfirmed};
+use self::{gates::Gates, max_ts::MaxTsTable, pushes::Pushes, unconfirmed::Unconfirmed};
 use crate::view::ViewState;
 
 /// The place of a request in the queues: region, key, start timestamp, and a number of its own.
@@ -37,6 +41,8 @@ pub(crate) type Place = (RegionId, Bytes, Timestamp, u64);
 #[derive(Default)]
 pub(crate) struct Txns {
     pub(crate) max_ts: MaxTsTable,
+    pub(crate) gates: Gates,
+    pub(crate) pushes: Pushes,
     /// As placement has sent them last. A region's own row decides what is safe, so they may be stale.
     txn_safe_point: AtomicU64,
     gc_safe_point: AtomicU64,

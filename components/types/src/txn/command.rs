@@ -19,7 +19,7 @@ pub enum TxnCommand {
     CheckStatus(CheckStatus),
     CheckSecondaries(CheckSecondaries),
     Resolve(Resolve),
-    /// Removes the versions and locks of a range, whatever transactions are under way.
+    /// Removes the versions and locks of a range. While there are feeds, its leader first ends the transactions that depend on them.
     DeleteRange(KeyRange),
     Collect(Collect),
     Archive(Archive),

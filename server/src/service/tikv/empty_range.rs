@@ -40,6 +40,12 @@ pub(super) fn pass(store: &Store, proposal: Proposal) -> Option<Proposal> {
     None
 }
 
+/// Waits for its turn, and returns whether a range is empty.
+pub(super) async fn look(store: &Store, context: RequestContext, range: KeyRange) -> bool {
+    let _permit = LOOKS.acquire().await;
+    is_empty(store, context, range).await
+}
+
 async fn is_empty(store: &Store, context: RequestContext, range: KeyRange) -> bool {
     let Some(here) = store.region(context.region_id) else { return false };
     let is_inside = here.region.is_some_and(|region| {

@@ -4,16 +4,17 @@
 //! - The rollback of keys, and a question for a status that may end a lock, get the [`guard`] of the client's core.
 //! - Stock clients resolve locks, also those of a whole region, by the status of one lock's primary. A pessimistic lock may name a
 //!   primary that its transaction has replaced, so the store lets each lock's own primary decide.
+//! - While there are feeds, the deletion of a range first ends the transactions that depend on its keys, behind a [`DeletionGate`].
 //!
-//! The store takes these steps with Sheaf's client, whose requests are not guarded again.
+//! The store takes these steps with Sheaf's client, whose requests need only the last one.
 
 use std::{sync::Arc, time::Duration};
 
 use client::{
     Cause, TxnError,
-    core::txn::{TxnResult, end_transaction, guard, needs_guard},
+    core::txn::{TxnResult, end_dependent, end_transaction, guard, needs_guard},
 };
-use store::{Account, Error, Proposal, Responder, Store};
+use store::{Account, DeletionGate, Error, Proposal, RequestContext, Responder, Store};
 use types::{
     Command, KeyRange, Outcome,
     memcomparable::next_key,
@@ -21,7 +22,7 @@ use types::{
 };
 
 use super::client_kind::ClientKind;
-use crate::state::State;
+use crate::{service::deadline::responder, state::State};
 
 const RETRY_AFTER: Duration = Duration::from_millis(100);
 
@@ -36,7 +37,8 @@ pub(super) fn pass(
     mut proposal: Proposal,
 ) -> Option<Proposal> {
     let Some(command) = proposal.request.command.txn() else { return Some(proposal) };
-    if !is_guarded(client, command) {
+    let gate = store.close_gate(proposal.context.region_id, &proposal.request);
+    if gate.is_none() && !is_guarded(client, command) {
         return super::empty_range::pass(store, proposal);
     }
     if let Err(error) = store.check_peer(&proposal.context) {
@@ -51,6 +53,9 @@ pub(super) fn pass(
     };
     let (state, store) = (Arc::clone(state), store.clone());
     tokio::spawn(async move {
+        if let Some(gate) = gate {
+            return Box::pin(delete(&state, &store, gate, proposal)).await;
+        }
         let guarded = Box::pin(take_steps(&state, &store, &mut proposal)).await;
         drop(reservation);
         match guarded {
@@ -101,6 +106,41 @@ async fn take_steps(state: &State, store: &Store, proposal: &mut Proposal) -> Tx
         }
     }
     Ok(())
+}
+
+/// Carries out the deletion of a range behind its gate.
+async fn delete(state: &State, store: &Store, gate: Arc<DeletionGate>, proposal: Proposal) {
+    let Proposal { context, request, responder } = proposal;
+    if super::empty_range::look(store, context, gate.range().clone()).await {
+        return responder.reply(Ok(TxnOutcome::Done.into()));
+    }
+    if let Err(error) = settle(state, store, &gate, context).await {
+        return responder.reply(Err(error));
+    }
+    let responder = Responder::new(move |result| {
+        drop(gate);
+        responder.reply(result);
+    });
+    store.submit(vec![Proposal { context, request, responder }]);
+}
+
+/// Ends the transactions that depend on the range of a gate.
+async fn settle(
+    state: &State,
+    store: &Store,
+    gate: &DeletionGate,
+    context: RequestContext,
+) -> store::Result<()> {
+    let keys = state.started().or(Err(Error::Stopping))?.key_mode.txn_range().unwrap_or_default();
+    let (responder, receiver) = responder();
+    store.submit(vec![Proposal { context, request: gate.barrier(), responder }]);
+    match receiver.await.or(Err(Error::Stopping))?.0 {
+        // The deletion itself has not run.
+        Err(Error::Undetermined(_)) => return Err(busy("the region's leader has changed")),
+        answer => drop(answer?),
+    }
+    let ended = async { end_dependent(state.client.get().await?, keys, gate.range()).await };
+    ended.await.map(|()| gate.on_settled()).map_err(refusal_of)
 }
 
 /// Tells a client that has met a pessimistic lock only that the primary has no lock. The guard may have rolled back a primary

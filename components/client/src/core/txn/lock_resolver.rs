@@ -1,5 +1,6 @@
-//! The lock resolver of a store with transactions. It ends the locks of dead clients in the regions that the store leads. On the store
-//! that leads placement it is also the GC coordinator, which advances the safe points. It does both as a client would.
+//! The lock resolver of a store with transactions. It ends the locks of dead clients in the regions that the store leads, and pushes
+//! the live transactions that hold watches back. On the store that leads placement it is also the GC coordinator, which advances the
+//! safe points. It does all that as a client would.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -15,10 +16,10 @@ use futures::{
 };
 use types::{
     ClusterSettings, KeyRange, WallTime,
-    txn::{Lock, SafePoints, Timestamp},
+    txn::{Lock, LockKind, SafePoints, Timestamp},
 };
 
-use super::{Cluster, Patience, end_expired, sweep};
+use super::{Cluster, Patience, end_expired, resolve::push, sweep};
 
 /// The pause between two looks at the locks, and at the safe points.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -27,6 +28,10 @@ const INTERVAL: Duration = Duration::from_secs(1);
 /// cannot end every lock, and wait for the store.
 const GRACE_MS_MIN: u64 = 3_000;
 const GRACE_MS_MAX: u64 = 30_000;
+
+/// The age of the timestamp past which a transaction is pushed, in milliseconds. With the present one, each push would overtake the
+/// commit of a slow client, which would then never end.
+const PUSH_LAG_MS: u64 = 2_000;
 
 /// The number of transactions whose ends begin together, and the time after which the next ones begin beside them.
 const GROUP_COUNT: usize = 64;
@@ -71,6 +76,14 @@ pub trait OwnStore {
         gc: Timestamp,
     ) -> impl Future<Output = Result<SafePoints, Failure>>;
 
+    /// Returns whether a watch may wait for a lock.
+    fn is_watched(&self, _lock: &Lock) -> bool {
+        false
+    }
+
+    /// Takes a lock whose transaction commits after `ts`, if at all.
+    fn on_pushed(&self, _lock: &Lock, _ts: Timestamp) {}
+
     /// Takes the oldest transaction that a look has found a lock of, with its age.
     fn on_oldest_lock(&self, _oldest: Option<(Timestamp, Duration)>) {}
 
@@ -92,7 +105,7 @@ pub async fn run(store: &impl OwnStore, range: KeyRange) {
         let mut ends = Ends { tasks: FuturesUnordered::new(), transactions: BTreeSet::new() };
         loop {
             ends.work_beside(pause(store)).await;
-            look(store, range.clone(), &mut ends, |start_ts, locks| end(store, start_ts, locks))
+            look(store, range.clone(), &mut ends, |start_ts, locks, now| end(store, start_ts, locks, now))
                 .await
                 .unwrap_or_else(|failure| store.on_failure(&failure));
         }
@@ -114,12 +127,12 @@ async fn pause(store: &impl OwnStore) {
     }
 }
 
-/// Begins the end of each lock that has expired.
+/// Begins the end of each lock that has expired, and the push of each that holds watches back.
 async fn look<F: Future<Output = Timestamp>>(
     store: &impl OwnStore,
     range: KeyRange,
     ends: &mut Ends<F>,
-    end: impl Fn(Timestamp, Vec<Lock>) -> F,
+    end: impl Fn(Timestamp, Vec<Lock>, WallTime) -> F,
 ) -> Result<(), Failure> {
     let (mut rest, mut oldest) = (Some(range), None);
     while let Some(range) = rest {
@@ -132,19 +145,20 @@ async fn look<F: Future<Output = Timestamp>>(
             .await?
             .time();
         oldest = oldest.max(Some((now.0.saturating_sub(first_ts.time().0), first_ts)));
-        let mut expired: BTreeMap<_, Vec<_>> = BTreeMap::new();
-        for lock in locks.into_iter().filter(|lock| is_abandoned(lock, now)) {
-            expired.entry(lock.start_ts).or_default().push(lock);
+        let mut due: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        let is_due = |lock: &Lock| is_abandoned(lock, now) || (is_slow(lock, now) && store.is_watched(lock));
+        for lock in locks.into_iter().filter(is_due) {
+            due.entry(lock.start_ts).or_default().push(lock);
         }
-        expired.retain(|start_ts, _| !ends.transactions.contains(start_ts));
-        while !expired.is_empty() {
+        due.retain(|start_ts, _| !ends.transactions.contains(start_ts));
+        while !due.is_empty() {
             if ends.tasks.len() >= UNDER_WAY_MAX {
                 ends.tasks.clear();
                 ends.transactions.clear();
             }
-            for (start_ts, locks) in std::iter::from_fn(|| expired.pop_first()).take(GROUP_COUNT) {
+            for (start_ts, locks) in std::iter::from_fn(|| due.pop_first()).take(GROUP_COUNT) {
                 ends.transactions.insert(start_ts);
-                ends.tasks.push(end(start_ts, locks));
+                ends.tasks.push(end(start_ts, locks, now));
             }
             select(pin!(ends.finish()), pin!(store.sleep(GROUP_PATIENCE))).await;
         }
@@ -164,8 +178,26 @@ fn is_abandoned(lock: &Lock, now: WallTime) -> bool {
     lock.expiry().0.saturating_add(grace_ms) < now.0
 }
 
-async fn end(store: &impl OwnStore, start_ts: Timestamp, locks: Vec<Lock>) -> Timestamp {
-    let ended = async { Ok::<_, Failure>(end_expired(store.client().await?, locks).await?) };
+/// Returns whether a lock may still become a change before the timestamp of a push.
+fn is_slow(lock: &Lock, now: WallTime) -> bool {
+    matches!(lock.kind, LockKind::Put | LockKind::Delete)
+        && lock.start_ts.max(lock.min_commit_ts) <= push_ts(now)
+}
+
+fn push_ts(now: WallTime) -> Timestamp {
+    Timestamp::at(WallTime(now.0.saturating_sub(PUSH_LAG_MS)))
+}
+
+/// Ends the abandoned locks of a transaction, or else pushes it. Only the primary gets heartbeats, so it may be alive in either case.
+async fn end(store: &impl OwnStore, start_ts: Timestamp, locks: Vec<Lock>, now: WallTime) -> Timestamp {
+    let ended = async {
+        let client = store.client().await?;
+        let abandoned = Vec::from_iter(locks.iter().filter(|lock| is_abandoned(lock, now)).cloned());
+        let (count, mut slow) = (end_expired(client, abandoned).await?, locks);
+        slow.retain(|lock| count == 0 && is_slow(lock, now) && store.is_watched(lock));
+        push(client, slow, push_ts(now)).await?.iter().for_each(|lock| store.on_pushed(lock, push_ts(now)));
+        Ok::<_, Failure>(count)
+    };
     ended.await.map_or_else(|failure| store.on_failure(&failure), |count| store.on_locks_ended(count));
     start_ts
 }
@@ -265,7 +297,7 @@ mod tests {
     #[test]
     fn transactions_whose_end_hangs_delay_no_other_and_begin_once() {
         let mut ends = Ends { tasks: FuturesUnordered::new(), transactions: BTreeSet::new() };
-        let end = |_, _| std::future::pending();
+        let end = |_, _, _| std::future::pending();
         for _ in 0..2 {
             look(&CutOff::default(), KeyRange::ALL, &mut ends, end).now_or_never().unwrap().unwrap();
             assert_eq!(ends.tasks.len(), 200);

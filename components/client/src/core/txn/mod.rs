@@ -27,10 +27,8 @@ use types::{
 
 /// A deprecated name of [`lock_resolver`].
 pub use self::lock_resolver as janitor;
-#[cfg(feature = "grpc")]
-pub(crate) use self::resolve::end_dependent;
 pub use self::{
-    resolve::{Patience, end_expired, end_transaction, sweep},
+    resolve::{Patience, end_dependent, end_expired, end_transaction, sweep},
     stock::{guard, needs_guard},
     transaction::{CommitMode, Transaction, TxnOptions},
     work::TxnWork,

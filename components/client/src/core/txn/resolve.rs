@@ -6,7 +6,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use futures::{StreamExt, stream};
+use futures::{StreamExt, TryStreamExt, stream};
 use types::{
     KeyRange,
     memcomparable::next_key,
@@ -102,17 +102,50 @@ pub async fn end_transaction(
     Ok(count)
 }
 
-/// Ends the locks among `keys` whose outcome the keys of `part` may decide, whatever their TTL. An asynchronous commit
-/// depends on all its keys, and a scan of locks does not name them.
-#[cfg(feature = "grpc")]
-pub(crate) async fn end_dependent(cluster: &impl Cluster, keys: KeyRange, part: &KeyRange) -> TxnResult<()> {
-    let (mut rest, ts) = (Some(keys), cluster.timestamp().await?);
-    while let Some(mut locks) = next_locks(cluster, &mut rest, ts).await? {
-        locks
-            .retain(|lock| lock.is_async || part.contains_key(&lock.key) || part.contains_key(&lock.primary));
-        end_now(cluster, locks).await?;
+/// Ends the locks among `keys` that lie in `part`, or whose status its rows may tell, whatever their TTL. If `part` takes no prewrite
+/// meanwhile, its rows can go afterwards, and every transaction stays whole.
+pub async fn end_dependent(cluster: &impl Cluster, keys: KeyRange, part: &KeyRange) -> TxnResult<()> {
+    let ts = cluster.timestamp().await?;
+    // While a transaction has a lock in the part, it may still lock a key that the scan has passed, and then commit.
+    for range in [part.clone(), keys] {
+        let mut rest = Some(range);
+        while let Some(locks) = next_locks(cluster, &mut rest, ts).await? {
+            let looks: Vec<_> =
+                by_transaction(locks).map(|group| if_dependent(cluster, group, part)).collect();
+            let dependent = stream::iter(looks).buffer_unordered(RESOLVED_TXNS_MAX).try_concat().await?;
+            end_now(cluster, dependent).await?;
+        }
     }
     Ok(())
+}
+
+/// Returns the locks of one transaction if it depends on the keys of `part`, and else none.
+async fn if_dependent(cluster: &impl Cluster, group: Vec<Lock>, part: &KeyRange) -> TxnResult<Vec<Lock>> {
+    let (primary, start_ts) = (group[0].primary.clone(), group[0].start_ts);
+    if part.contains_key(&primary) || group.iter().any(|lock| part.contains_key(&lock.key)) {
+        return Ok(group);
+    } else if group.iter().all(|lock| !lock.is_async) {
+        return Ok(Vec::new());
+    }
+    // An asynchronous commit depends on all its keys until its primary has the status, and only that lock names them.
+    let look = CheckStatus { primary, start_ts, verifies_primary: true, ..CheckStatus::default() };
+    let outcome = write_one(cluster, TxnCommand::CheckStatus(look)).await?;
+    let depends = matches!(outcome, TxnOutcome::Status(Status::Locked { lock, .. })
+        if lock.secondaries.iter().any(|key| part.contains_key(key)));
+    Ok(if depends { group } else { Vec::new() })
+}
+
+/// Asks the transactions of these locks to commit after `ts`, and returns a lock of each that will. It ends the locks of those that
+/// have ended, and rolls none back.
+pub(super) async fn push(cluster: &impl Cluster, locks: Vec<Lock>, ts: Timestamp) -> TxnResult<Vec<Lock>> {
+    let mut pushed = Vec::new();
+    for group in by_transaction(locks) {
+        let times = Times { reader_ts: ts, current_ts: Timestamp::ZERO };
+        if let (State::Passable, mut group) = resolve_group(cluster, group, times).await? {
+            pushed.push(group.swap_remove(0));
+        }
+    }
+    Ok(pushed)
 }
 
 /// Ends locks, whatever their TTL.
@@ -178,7 +211,8 @@ pub(super) async fn decide_by_locks(
     Ok(ended.or_else(|| is_async.then_some(commit_ts)).map(|commit_ts| TxnStatus { start_ts, commit_ts }))
 }
 
-async fn resolve_at(cluster: &impl Cluster, locks: Vec<Lock>, times: Times) -> TxnResult<Resolved> {
+/// Divides locks into groups of one transaction, primary and kind.
+fn by_transaction(locks: Vec<Lock>) -> impl Iterator<Item = Vec<Lock>> {
     let mut groups: BTreeMap<_, Vec<Lock>> = BTreeMap::new();
     for lock in locks {
         groups
@@ -186,7 +220,11 @@ async fn resolve_at(cluster: &impl Cluster, locks: Vec<Lock>, times: Times) -> T
             .or_default()
             .push(lock);
     }
-    let attempts: Vec<_> = groups.into_values().map(|group| resolve_group(cluster, group, times)).collect();
+    groups.into_values()
+}
+
+async fn resolve_at(cluster: &impl Cluster, locks: Vec<Lock>, times: Times) -> TxnResult<Resolved> {
+    let attempts: Vec<_> = by_transaction(locks).map(|group| resolve_group(cluster, group, times)).collect();
     let mut attempts = stream::iter(attempts).buffer_unordered(RESOLVED_TXNS_MAX);
     // One transaction whose primary cannot be reached does not keep the others' locks.
     let (mut resolved, mut failure) = (Resolved::default(), None::<TxnError>);

@@ -4,12 +4,12 @@ mod admit;
 mod barriers;
 mod confirm;
 
-use std::ops::ControlFlow;
+use std::{ops::ControlFlow, sync::Arc};
 
 use kv::{keys::TxnRow, read::Budget};
 use types::{
-    KeyRange,
-    txn::{Lock, SafePoints},
+    KeyRange, RegionId, Request,
+    txn::{Lock, SafePoints, Timestamp},
 };
 
 use crate::{
@@ -17,7 +17,10 @@ use crate::{
     handle::Store,
     limits::COUNT_SLICE_BYTES,
     mail::CollectorMail,
-    txn::{Contention, LockWait},
+    txn::{
+        Contention, LockWait, Tenure,
+        gates::{DeletionGate, range_to_gate},
+    },
 };
 
 impl Store {
@@ -39,12 +42,35 @@ impl Store {
         Ok((locks, rest))
     }
 
-    /// Returns whether this store's data has no version, lock or other row of transactions in a range; false if it cannot be read.
-    /// The caller must prove that the data is current. Blocks.
+    /// Returns whether a feed has this key, as far as the store knows.
+    #[must_use]
+    pub fn is_in_feed(&self, key: &[u8]) -> bool {
+        self.inner.journals.settings.lock().0.has_key(key)
+    }
+
+    /// Lets watches pass the locks of a transaction up to `ts`. Its primary has answered that it commits later, if at all.
+    pub fn on_pushed(&self, lock: &Lock, ts: Timestamp) {
+        self.inner.txns.pushes.note(lock, ts);
+    }
+
+    /// Closes a gate, if this store leads the region and the request is a deletion that needs one.
+    #[must_use]
+    pub fn close_gate(&self, region_id: RegionId, request: &Request) -> Option<Arc<DeletionGate>> {
+        let view = || self.inner.views.find(region_id);
+        let has_feeds = || view().is_some_and(|view| view.knows_feeds(&self.inner.journals));
+        let range = range_to_gate(request, self.inner.version.get(), has_feeds)?;
+        let (tenure, region) = view()?.read(|state| Tenure::of(state).zip(state.region.clone()))?;
+        let part = region.range.contains_key(&range.start_key).then(|| range.intersection(&region.range))?;
+        Some(self.inner.txns.gates.close(region_id, tenure, part))
+    }
+
+    /// Returns whether this store's data has no version or lock in a range; false if it cannot be read. The caller must prove that the
+    /// data is current. Blocks.
     #[must_use]
     pub fn lacks_txn_rows(&self, range: &KeyRange) -> bool {
         let snapshot = self.inner.kv.snapshot();
-        TxnRow::ALL.into_iter().map(|row| row.range(range)).all(|rows| {
+        // A deletion leaves the status records to the garbage collection.
+        TxnRow::ALL.into_iter().filter(|row| *row != TxnRow::Mark).map(|row| row.range(range)).all(|rows| {
             let mut is_empty = true;
             let scanned = snapshot.scan(&rows.start_key, &rows.end_key, false, &mut |_, _| {
                 is_empty = false;

@@ -2,7 +2,7 @@
 
 mod backlog;
 mod consumer;
-mod expiries;
+mod expiries;gates;
 mod schedules;
 
 use std::time::Duration;
@@ -159,7 +159,11 @@ fn a_watch_gets_effects_and_not_requests() {
         let commit = prewrite(&mut cluster, CHILD, "r", kind, value);
         (0..2).for_each(|_| run(&mut cluster, CHILD, commit.clone()));
     }
-    run(&mut cluster, CHILD, TxnCommand::DeleteRange(KeyRange::new("r", "s")));
+    let deletion = TxnCommand::DeleteRange(KeyRange::new("r", "s"));
+    let gate =
+        cluster.store(STORES[1]).close_gate(CHILD, &deletion.clone().into()).expect("it is in the feed");
+    gate.on_settled();
+    run(&mut cluster, CHILD, deletion);
     assert_eq!(consumer.drain(&mut cluster), Ok(format!("p=1 -p t=brief -t q=2 -o..x r={large} -r -r..s")));
 }
 
