@@ -203,7 +203,9 @@ impl Covered {
                         Some(Ok(row)) => {
                             first = row
                                 .least_change_ts()
-                                .map(|ts| (ts, row.lock.start_ts))
+                                .map(|ts| {
+                                    (ts.max(parts.txns.pushes.least_commit_ts(&row.lock)), row.lock.start_ts)
+                                })
                                 .into_iter()
                                 .chain(first)
                                 .min()
