@@ -15,7 +15,7 @@ use client::core::txn::{
     Cluster,
     lock_resolver::{self, Failure, OwnStore},
 };
-use futures::task::AtomicWaker;
+use futures::{future::join, task::AtomicWaker};
 use placement::MoveSafePoints;
 use store::Store;
 use types::{
@@ -23,7 +23,7 @@ use types::{
     txn::{CheckStatus, Lock, SafePoints, Status, Timestamp, TxnCommand, TxnOutcome},
 };
 
-use super::{Shared, client::SimClient};
+use super::{Shared, client::SimClient, deletions};
 use crate::world::{HostId, KnownSettings, World};
 
 /// The lock resolvers, by machine and its number of starts.
@@ -72,8 +72,11 @@ impl LockResolvers {
 impl Process {
     fn start(self) -> Rc<Switch> {
         let (shared, switch) = (Rc::clone(&self.shared), Rc::<Switch>::default());
-        let (own, mut work) =
-            (Rc::clone(&switch), Box::pin(async move { lock_resolver::run(&self, KeyRange::ALL).await }));
+        let own = Rc::clone(&switch);
+        let mut work = Box::pin(async move {
+            let deletions = deletions::delete(&self.store, &self.client, &self.shared);
+            join(lock_resolver::run(&self, KeyRange::ALL), deletions).await;
+        });
         shared.spawn(poll_fn(move |context| {
             own.waker.register(context.waker());
             match (own.has_ended.get(), own.is_paused.get()) {
@@ -147,6 +150,15 @@ impl OwnStore for Process {
             .region(RegionId::PLACEMENT)
             .filter(crate::status::is_leader)
             .map(|_| self.settings.lock().clone())
+    }
+
+    /// The faulty client commits secondaries before their primaries, which breaks what a push promises to any reader.
+    fn is_watched(&self, lock: &Lock) -> bool {
+        self.store.is_in_feed(&lock.key) && !self.shared.book.borrow().faulty.contains(&lock.start_ts)
+    }
+
+    fn on_pushed(&self, lock: &Lock, ts: Timestamp) {
+        self.store.on_pushed(lock, ts);
     }
 
     async fn move_safe_points(&self, txn: Timestamp, gc: Timestamp) -> Result<SafePoints, Failure> {

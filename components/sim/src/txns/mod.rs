@@ -7,6 +7,7 @@
 mod bank;
 mod book;
 mod client;
+mod deletions;
 mod faulty;
 mod invariants;
 mod lock_resolvers;
@@ -32,11 +33,12 @@ use futures::{
 };
 use kv::keys::TxnRow;
 use placement::{ChangeSettings, MoveSafePoints};
-use types::{Feature, KeyRange, StoredPair, memcomparable::encode_key, txn::Timestamp};
+use types::{Feature, KeyRange, StoredPair, feed::Position, memcomparable::encode_key, txn::Timestamp};
 
 use self::{
     book::Book,
     client::SimClient,
+    deletions::Deletions,
     invariants::{Answers, Watch},
     lock_resolvers::LockResolvers,
 };
@@ -71,6 +73,7 @@ struct Shared {
     pause_max: Duration,
     book: RefCell<Book>,
     answers: RefCell<Answers>,
+    deletions: Deletions,
     unanswered_read_count: Cell<u64>,
     follower_read_count: Cell<u64>,
     has_rival_readers: Cell<bool>,
@@ -97,6 +100,7 @@ impl Txns {
             pause_max,
             book: RefCell::default(),
             answers: RefCell::default(),
+            deletions: Deletions::default(),
             unanswered_read_count: Cell::new(0),
             follower_read_count: Cell::new(0),
             has_rival_readers: Cell::new(false),
@@ -124,6 +128,22 @@ impl Txns {
     /// Lets a replica read race with every later prewrite. By chance the two seldom meet.
     pub fn add_rival_readers(&mut self) {
         self.shared.has_rival_readers.set(true);
+    }
+
+    /// Lets leaders delete a range again and again, and further clients write into it. A feed must have all keys, and there must be eight.
+    pub fn add_deletions(&mut self) {
+        self.shared.deletions.is_on.set(true);
+        for _ in 0..4 {
+            self.shared.working_count.update(|count| count + 1);
+            self.shared.spawn(deletions::write(Rc::clone(&self.shared)));
+        }
+    }
+
+    /// Checks that those deletions have torn no transaction in the past. Returns the numbers of commits and of deletions.
+    pub fn check_deletions(&self, world: &World) -> Result<(usize, usize), Violation> {
+        let truth = world.truth.lock();
+        let changes = truth.changes(&KeyRange::ALL, Position::default(), truth.newest());
+        self.shared.deletions.check(&changes).map_err(Violation::Txn)
     }
 
     /// Lets the clients begin no further transaction.
@@ -172,6 +192,7 @@ impl Txns {
 
     /// Takes the accounts of a backup as a read.
     pub(crate) fn record_backup(&self, start_ts: Timestamp, pairs: &BTreeMap<Bytes, StoredPair>) {
+        self.shared.deletions.on_restore(start_ts, pairs);
         let read = |key: Bytes| (key.to_vec(), pairs.get(&encode_key(&key)).map(|pair| pair.value.to_vec()));
         let reads = (0..self.shared.key_count).map(key).map(read).collect();
         self.shared.book.borrow_mut().records.push(Record { start_ts, reads, ..Record::default() });

@@ -20,6 +20,7 @@ mod support;
 mod suspects;
 mod transactions;
 mod upgrades;
+mod watched_txns;
 mod zones;
 
 use std::time::Duration;

@@ -2,7 +2,8 @@
 
 mod backlog;
 mod consumer;
-mod expiries;gates;
+mod expiries;
+mod gates;
 mod schedules;
 
 use std::time::Duration;
