@@ -20,7 +20,7 @@ use crate::{
         Cut, Piece, check_whole,
         flaws::{Flaws, UNCHECKED, disputed_region},
     },
-    error::unless_damaged,
+    error::if_usable,
     limits::{CONCURRENCY, CUTS_LOST_MAX, RENEW_INTERVAL},
     repository::{
         CUT, MANIFEST,
@@ -147,7 +147,7 @@ impl<O: Objects> Repository<O> {
     /// Returns the newest manifest that is sound. Damage must neither prevent the next backup nor let another cluster in.
     pub(crate) async fn newest_manifest(&self) -> Result<Option<Manifest>> {
         for id in self.list().await?.complete.into_iter().rev() {
-            if let Some(manifest) = unless_damaged(self.manifest(id).await)? {
+            if let Some(manifest) = if_usable(self.manifest(id).await)? {
                 return Ok(Some(manifest));
             }
         }
@@ -156,7 +156,7 @@ impl<O: Objects> Repository<O> {
 
     /// Takes a cut, and notes its place among the repository's changes. Without placement it has none, and is still a backup.
     async fn linked_cut(&self, stores: &impl Stores, guarantee: Guarantee) -> Result<Cut> {
-        let newest = self.segments().await?.pop();
+        let newest = self.newest_segment(None).await?;
         let mut cut = Cut::take_whole(stores, &KeyRange::ALL, guarantee).await?;
         if let Some(segment) = newest
             && let Ok(ts) = stores.timestamp().await
@@ -174,7 +174,7 @@ impl<O: Objects> Repository<O> {
         id: BackupId,
         guarantee: Guarantee,
     ) -> Result<Option<Cut>> {
-        let Some(cut) = unless_damaged(self.get_json::<Cut>(id, CUT).await)? else { return Ok(None) };
+        let Some(cut) = if_usable(self.get_json::<Cut>(id, CUT).await)? else { return Ok(None) };
         stores.find().await?;
         if cut.guarantee == guarantee && cut.renew(stores).await {
             return Ok(Some(cut));

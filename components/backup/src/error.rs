@@ -32,6 +32,9 @@ pub enum Error {
     },
     #[error("{object} {cause}")]
     Damaged { object: String, cause: String },
+    /// The storage has an object and keeps it back: it is archived, its key is disabled, or it is another user's.
+    #[error(transparent)]
+    Refused(Box<dyn std::error::Error + Send + Sync>),
     #[error("{object} has format {format}, which only a later version reads")]
     LaterFormat { object: String, format: u32 },
     #[error("the repository has backups of cluster {0}")]
@@ -80,6 +83,11 @@ impl Error {
         Error::Port(error.into())
     }
 
+    /// Returns whether an object cannot be read although it may be intact. Nothing may be deleted or marked for that.
+    pub(crate) fn is_unreadable(&self) -> bool {
+        matches!(self, Error::Refused(_) | Error::LaterFormat { .. })
+    }
+
     pub(crate) fn damaged(object: &str, cause: impl Into<String>) -> Error {
         Error::Damaged { object: object.to_owned(), cause: cause.into() }
     }
@@ -88,4 +96,9 @@ impl Error {
 /// Returns `None` in place of damage.
 pub(crate) fn unless_damaged<T>(read: Result<T>) -> Result<Option<T>> {
     if matches!(read, Err(Error::Damaged { .. })) { Ok(None) } else { read.map(Some) }
+}
+
+/// Returns `None` in place of an object that is damaged or unreadable.
+pub(crate) fn if_usable<T>(read: Result<T>) -> Result<Option<T>> {
+    if read.as_ref().is_err_and(Error::is_unreadable) { Ok(None) } else { unless_damaged(read) }
 }

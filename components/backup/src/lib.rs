@@ -27,7 +27,7 @@ mod restore;
 mod verify;
 
 pub use self::{
-    changes::{Segment, Window, care::CheckedChanges, follow::FollowEvent},
+    changes::{Segment, care::CheckedChanges, follow::FollowEvent, timeline::{Timeline, Times, Window}},
     create::{CreateOptions, Created},
     cut::{
         Guarantee, check_whole,

@@ -92,7 +92,7 @@ pub(crate) const SEGMENT_BYTES_MAX: u64 = 32 << 20;
 /// The pause before a continuous backup repeats a backup that has failed.
 pub(crate) const BASE_PAUSE: Duration = Duration::from_secs(10);
 
-/// The interval at which it checks that its changes still follow a backup. That lists the whole repository.
+/// The interval at which it checks that its changes still follow a backup. That lists the chunks, and the changes since the newest backup.
 pub(crate) const BASE_CHECK_INTERVAL: Duration = Duration::from_mins(15);
 
 /// The memory for the changes that a restore folds at a time. With more changed keys, it reads all segments several times.

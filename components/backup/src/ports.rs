@@ -1,6 +1,6 @@
 //! The ports: the storage of a repository, and the cluster that is read or written.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::{BTreeMap, BTreeSet}, time::Duration};
 
 use bytes::Bytes;
 use types::{
@@ -16,11 +16,19 @@ use crate::{CreateOptions, FollowEvent, Result};
 pub trait Objects {
     fn put(&self, name: &str, bytes: Bytes) -> impl Future<Output = Result<()>>;
 
-    /// Returns `None` if there is no such object.
+    /// Returns `None` if there is no such object, and [`crate::Error::Refused`] if the storage keeps this one back.
     fn get(&self, name: &str) -> impl Future<Output = Result<Option<Bytes>>>;
 
     /// Returns the whole names of the objects below a folder, with their sizes.
     fn list(&self, folder: &str) -> impl Future<Output = Result<BTreeMap<String, u64>>>;
+
+    /// Returns the last parts of the names of the folders in a folder, without a look into them.
+    fn folders(&self, folder: &str) -> impl Future<Output = Result<BTreeSet<String>>> {
+        async move {
+            let part_of = |name: &String| Some(name.strip_prefix(folder)?.strip_prefix('/')?.split_once('/')?.0.to_owned());
+            Ok(self.list(folder).await?.keys().filter_map(part_of).collect())
+        }
+    }
 
     /// Succeeds also if there is no such object. The deletion of anything but a chunk is durable when it returns.
     fn delete(&self, name: &str) -> impl Future<Output = Result<()>>;

@@ -12,7 +12,7 @@ use types::KeyRange;
 
 use crate::{
     BackupId, Entry, Error, Listing, Objects, Progress, Repository, Result, State, Verified,
-    error::unless_damaged,
+    error::if_usable,
     limits::SWEEP_ATTEMPTS_MAX,
     repository::{
         CUT, MANIFEST, STARTED,
@@ -75,7 +75,7 @@ pub struct Pruned {
     pub segment_count: u64,
     /// An unfinished backup, which may need any chunk. Then none was deleted.
     pub waits_for: Option<BackupId>,
-    /// The newest backup with a damaged manifest. The chunks stay that it may name, for a sound copy may turn up.
+    /// The newest backup with a damaged or unreadable manifest. The chunks stay that it may name, for a sound copy may turn up.
     pub unreadable: Option<BackupId>,
 }
 
@@ -105,7 +105,7 @@ impl<O: Objects> Repository<O> {
                 .find(|(it, how)| it.state == State::Complete && *how != Disposition::Removed);
             // A backup with changes serves the times until the next one.
             let served_until =
-                next.map(|(next, _)| next).filter(|_| entry.link().is_some()).unwrap_or(&entry);
+                next.map(|(next, _)| next).filter(|_| entry.link().is_some() || entry.state == State::Unreadable).unwrap_or(&entry);
             let is_wanted =
                 sound.as_ref().is_some_and(|sound| retention.keeps(served_until, sound, newer_count));
             let disposition = retention.disposition(&entry, sound.as_ref(), is_wanted)?;
@@ -213,7 +213,7 @@ impl<O: Objects> Repository<O> {
             }
             let mut keep = |chunk: &Chunk| _ = unused.remove(&chunk.name());
             for id in &listing.complete {
-                match unless_damaged(self.manifest(*id).await)? {
+                match if_usable(self.manifest(*id).await)? {
                     Some(manifest) => manifest.chunks().for_each(&mut keep),
                     None => pruned.unreadable = Some(*id),
                 }
@@ -222,7 +222,10 @@ impl<O: Objects> Repository<O> {
             for claim in
                 listing.claims.iter().filter(|it| it.target().is_none() || !listing.complete.contains(&it.id))
             {
-                self.claimed(*claim).await?.iter().flat_map(|manifest| manifest.chunks()).for_each(&mut keep);
+                match self.claimed(*claim).await {
+                    Err(error) if error.is_unreadable() => pruned.unreadable = pruned.unreadable.max(Some(claim.id)),
+                    read => read?.iter().flat_map(|manifest| manifest.chunks()).for_each(&mut keep),
+                }
             }
             // An object that has vanished meanwhile may have passed its chunks on to a new one.
             if self.list().await? == listing {

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use futures::{StreamExt, TryStreamExt, stream};
+use futures::{StreamExt, stream};
 use serde::Serialize;
 use types::KeyRange;
 
@@ -19,6 +19,10 @@ pub struct Verified {
     pub damage: Vec<Damage>,
     /// The backups that were pruned during the check. They are neither sound nor damaged.
     pub pruned: Vec<BackupId>,
+    /// The backups that need an object which the storage keeps back, or which has a later format. They are neither, too.
+    pub unreadable: BTreeSet<BackupId>,
+    /// The first such error.
+    pub refusal: Option<Error>,
     /// The names of the chunks without damage.
     pub(crate) intact: BTreeSet<String>,
 }
@@ -36,9 +40,15 @@ pub struct Damage {
 }
 
 impl<O: Objects> Repository<O> {
-    /// Reads the manifests of these backups, and once each chunk that has keys of `range`.
+    /// Reads the manifests of these backups, and once each chunk that has keys of `range`. Fails if one is unreadable.
     pub async fn verify(&self, ids: &[BackupId], range: &KeyRange, progress: &Progress) -> Result<Verified> {
-        let (mut damage, mut chunks) = (Vec::new(), BTreeMap::new());
+        let mut verified = self.verify_readable(ids, range, progress).await?;
+        verified.refusal.take().map_or(Ok(verified), Err)
+    }
+
+    /// Reads like [`Repository::verify`], and goes on behind an unreadable object.
+    pub async fn verify_readable(&self, ids: &[BackupId], range: &KeyRange, progress: &Progress) -> Result<Verified> {
+        let (mut verified, mut chunks) = (Verified::default(), BTreeMap::new());
         for id in ids {
             match self.manifest(*id).await {
                 Ok(manifest) => {
@@ -46,26 +56,40 @@ impl<O: Objects> Repository<O> {
                         chunks.entry(chunk.name()).or_insert_with(|| (chunk.clone(), Vec::new())).1.push(*id);
                     }
                 }
-                Err(error) => damage.push(Damage::of(error, vec![*id], None)?),
+                Err(error) => verified.note(error, vec![*id], None)?,
             }
         }
-        let (chunk_count, stored_bytes) =
-            (chunks.len() as u64, chunks.values().map(|(chunk, _)| chunk.object_bytes).sum());
-        progress.begin("verifying", stored_bytes);
-        let mut intact: BTreeSet<_> = chunks.keys().cloned().collect();
-        let checks = stream::iter(chunks.into_values()).map(|(chunk, backups)| async move {
-            let read = self.pairs(&chunk).await;
+        verified.chunk_count = chunks.len() as u64;
+        verified.stored_bytes = chunks.values().map(|(chunk, _)| chunk.object_bytes).sum();
+        progress.begin("verifying", verified.stored_bytes);
+        let checks = stream::iter(chunks.into_values())
+            .map(|(chunk, backups)| async move { (self.pairs(&chunk).await.map(drop), chunk, backups) });
+        let mut checks = checks.buffered(CONCURRENCY);
+        while let Some((read, chunk, backups)) = checks.next().await {
             progress.advance(chunk.object_bytes);
-            read.err().map(|error| Damage::of(error, backups, Some(chunk))).transpose()
-        });
-        let found: Vec<_> = checks.buffered(CONCURRENCY).try_collect().await?;
-        damage.extend(found.into_iter().flatten());
-        damage.iter().for_each(|damage| _ = intact.remove(&damage.object));
+            match read {
+                Ok(()) => _ = verified.intact.insert(chunk.name()),
+                Err(error) => verified.note(error, backups, Some(chunk))?,
+            }
+        }
         let left = self.list().await?.complete;
-        damage.iter_mut().for_each(|damage| damage.backups.retain(|id| left.contains(id)));
-        damage.retain(|damage| !damage.backups.is_empty());
-        let pruned = ids.iter().copied().filter(|id| !left.contains(id)).collect();
-        Ok(Verified { chunk_count, stored_bytes, damage, pruned, intact })
+        verified.damage.iter_mut().for_each(|damage| damage.backups.retain(|id| left.contains(id)));
+        verified.damage.retain(|damage| !damage.backups.is_empty());
+        verified.pruned = ids.iter().copied().filter(|id| !left.contains(id)).collect();
+        Ok(verified)
+    }
+}
+
+impl Verified {
+    /// Takes the failure to read an object, or returns it if it says nothing about that object.
+    fn note(&mut self, error: Error, backups: Vec<BackupId>, chunk: Option<Chunk>) -> Result<()> {
+        if error.is_unreadable() {
+            self.unreadable.extend(backups);
+            self.refusal.get_or_insert(error);
+        } else {
+            self.damage.push(Damage::of(error, backups, chunk)?);
+        }
+        Ok(())
     }
 }
 

@@ -101,8 +101,9 @@ impl Bucket {
         let (mut state, name) = (self.state(), head.uri.path().trim_start_matches("/vault/"));
         state.last_signature = head.headers["authorization"].to_str()?.to_owned();
         if let Some((_, folder)) =
-            head.uri.query().and_then(|query| query.trim_end_matches("%2F").split_once("prefix="))
+            head.uri.query().and_then(|query| query.split_once("prefix="))
         {
+            let folder = &folder.replace("%2F", "/");
             let entry = |(name, bytes): (&String, &Bytes)| {
                 format!(
                     "<Contents><Key>{name}</Key><Size>{}</Size><LastModified>2030-01-01T00:00:00Z</LastModified></Contents>",

@@ -1,9 +1,11 @@
 //! The check and the removal of segments.
 
+use std::collections::BTreeSet;
+
 use futures::{StreamExt, TryStreamExt, stream};
 use types::WallTime;
 
-use super::Segment;
+use super::{listing::Hour, timeline::bases};
 use crate::{Damage, Entry, Objects, Progress, Repository, Result, Window, limits::CONCURRENCY};
 
 /// The result of a check of the segments that some backups lead to.
@@ -11,6 +13,8 @@ use crate::{Damage, Entry, Objects, Progress, Repository, Result, Window, limits
 pub struct CheckedChanges {
     pub segment_count: u64,
     pub damage: Vec<Damage>,
+    /// The segments that the storage keeps back, or that have a later format. Their times count as gaps.
+    pub unreadable_count: u64,
     /// The times that can be restored without a corrupt segment.
     pub windows: Vec<Window>,
     /// The times after the first backup that cannot, although later changes exist.
@@ -24,39 +28,43 @@ impl<O: Objects> Repository<O> {
         else {
             return Ok(CheckedChanges::default());
         };
-        let mut segments = self.segments().await?;
+        let mut hours = self.hours(None).await?;
+        hours.retain(|it| *it >= Hour::of(first.feed_id, first.after.ts));
+        let mut segments = self.segments_in(hours).await?;
         segments.retain(|it| (it.feed_id, it.to) > (first.feed_id, first.after));
-        let sizes = self.objects.list("changes").await?;
-        let size_of = |segment: Segment| sizes.get(&segment.name()).copied().unwrap_or_default();
-        progress.begin("verifying changes", segments.iter().copied().map(size_of).sum());
+        progress.begin("verifying changes", segments.iter().map(|it| it.size_bytes).sum());
         let checks = stream::iter(segments.clone()).map(|segment| async move {
             let read = self.segment(segment).await;
-            progress.advance(size_of(segment));
-            read.err().map(|error| Ok((segment, Damage::of(error, Vec::new(), None)?))).transpose()
+            progress.advance(segment.size_bytes);
+            match read {
+                Ok(_) => Result::Ok(None),
+                Err(error) if error.is_unreadable() => Ok(Some((segment, None))),
+                Err(error) => Ok(Some((segment, Some(Damage::of(error, Vec::new(), None)?)))),
+            }
         });
-        let found: Result<Vec<_>> = checks.buffered(CONCURRENCY).try_collect().await;
+        let found: Vec<_> = checks.buffered(CONCURRENCY).try_collect().await?;
         // One that was pruned meanwhile is not corrupt.
-        let left = self.segments().await?;
-        let (corrupt, damage): (Vec<_>, Vec<_>) =
-            found?.into_iter().flatten().filter(|(it, _)| left.binary_search(it).is_ok()).unzip();
+        let hours = BTreeSet::from_iter(found.iter().flatten().map(|(it, _)| Hour::of(it.feed_id, it.to.ts)));
+        let left = self.segments_in(hours).await?;
+        let (lacking, damage): (Vec<_>, Vec<_>) =
+            found.into_iter().flatten().filter(|(it, _)| left.binary_search(it).is_ok()).unzip();
+        let damage = Vec::from_iter(damage.into_iter().flatten());
+        let unreadable_count = (lacking.len() - damage.len()) as u64;
         let (segment_count, end) =
             (segments.len() as u64, segments.last().map(|it| it.to.resolved_ts().time()));
-        segments.retain(|it| corrupt.binary_search(it).is_err());
-        let windows = Window::joined(Window::all(entries, &segments));
-        let froms = [WallTime(first.ready.ts.time().0 + 1)].into_iter().chain(windows.iter().map(|it| it.to));
+        segments.retain(|it| lacking.binary_search(it).is_err());
+        let windows = Window::joined(self.windows(&bases(entries), &segments).await?);
+        let froms = [first.first_time()].into_iter().chain(windows.iter().map(|it| it.to));
         let gaps =
             froms.zip(windows.iter().map(|it| it.from).chain(end)).filter(|(from, to)| from < to).collect();
-        Ok(CheckedChanges { segment_count, damage, windows, gaps })
+        Ok(CheckedChanges { segment_count, damage, unreadable_count, windows, gaps })
     }
 
     /// Removes the segments that no backup needs (B7), and the rolled chunks of restores that have ended. Returns the number of
     /// those segments.
     pub(crate) async fn prune_changes(&self) -> Result<u64> {
         // In this order: a backup that the catalog lacks links to the newest of these segments, or to a later one.
-        let mut segments = self.segments().await?;
-        if segments.pop().is_none() {
-            return Ok(0);
-        }
+        let Some(newest) = self.newest_segment(None).await? else { return Ok(0) };
         self.drop_rolled().await?;
         let (entries, mut links) = (self.catalog(None).await?, Vec::new());
         if entries.iter().any(|entry| entry.summary.is_none()) {
@@ -65,10 +73,18 @@ impl<O: Objects> Repository<O> {
         for claim in
             self.list().await?.claims.into_iter().filter(|claim| entries.iter().all(|it| it.id != claim.id))
         {
-            links.extend(self.claimed(claim).await?.and_then(|manifest| manifest.changes));
+            match self.claimed(claim).await {
+                Err(error) if error.is_unreadable() => return Ok(0),
+                read => links.extend(read?.and_then(|manifest| manifest.changes)),
+            }
         }
         links.extend(entries.iter().filter_map(Entry::link));
-        segments.retain(|it| !links.iter().any(|link| link.feed_id == it.feed_id && link.after <= it.to));
+        let mut hours = self.hours(None).await?;
+        hours.retain(|it| {
+            !links.iter().any(|link| link.feed_id == it.feed_id && Hour::of(link.feed_id, link.after.ts) < *it)
+        });
+        let mut segments = self.segments_in(hours).await?;
+        segments.retain(|it| *it < newest && !links.iter().any(|link| link.feed_id == it.feed_id && link.after <= it.to));
         self.delete_all(segments.iter().map(|it| it.name())).await?;
         Ok(segments.len() as u64)
     }

@@ -1,14 +1,13 @@
 //! The procedure that saves a feed. Its only state is the newest segment, so it resumes on any machine.
 
-use std::{convert::Infallible, pin::pin};
+use std::{convert::Infallible, ops::ControlFlow, pin::pin, time::Duration};
 
 use futures::future::{Either, select};
 use types::feed::Position;
 
-use super::{Segment, put_change};
+use super::{Segment, listing::Hour, put_change, timeline::bases};
 use crate::{
-    Created, Entry, Error, Objects, Origin, Progress, Repository, Result, Source, State, Stores,
-    error::unless_damaged,
+    Created, Error, Objects, Origin, Progress, Repository, Result, Source, Stores, Times,
     limits::{BASE_CHECK_INTERVAL, BASE_PAUSE, SEGMENT_BYTES, SEGMENT_TIME},
 };
 
@@ -20,7 +19,7 @@ pub enum FollowEvent {
     Based(Option<Box<Created>>),
     /// It has lost that backup, or changes behind it. A new backup is taken.
     BaseLost,
-    /// The backup will be repeated.
+    /// The backup, or the look for one, will be repeated.
     BaseFailed(Error),
     /// Changes were gone before they were saved. The times from there to the next backup cannot be restored.
     FellBehind,
@@ -37,96 +36,137 @@ impl<O: Objects> Repository<O> {
         let cluster_id = source.options().origin.cluster_id;
         self.check_owner(&cluster_id).await?;
         self.take_for(&cluster_id).await?;
-        let mut known = self.last_intact(source.feed_id()).await?;
+        let mut known = self.last_intact(stores, source.feed_id()).await?;
         loop {
-            let after = match known.take() {
-                Some(after) => after,
-                None => self.begin(source).await?,
+            let begun = match known.take() {
+                // At once, and ahead of the look for a backup, which lists all changes since that backup.
+                Some(after) => self.save_one(stores, source, after, Duration::ZERO).await?,
+                None => ControlFlow::Continue(self.begin(stores, source).await?),
             };
-            let base = self.keep_base(stores, source, progress);
-            select(Box::pin(self.save(stores, source, after)), Box::pin(base)).await.factor_first().0?;
+            if let ControlFlow::Continue(after) = begun {
+                let base = self.keep_base(stores, source, progress);
+                select(Box::pin(self.save(stores, source, after)), Box::pin(base)).await.factor_first().0?;
+            }
             source.on_event(FollowEvent::FellBehind);
             stores.sleep(BASE_PAUSE).await;
         }
     }
 
     /// Returns the position at which saving resumes. Some servers leave a part of an object when they die.
-    async fn last_intact(&self, feed_id: u64) -> Result<Option<Position>> {
-        let Some(last) = self.segments().await?.into_iter().rfind(|it| it.feed_id == feed_id) else {
-            return Ok(None);
+    async fn last_intact(&self, stores: &impl Stores, feed_id: u64) -> Result<Option<Position>> {
+        // No segment ends after the present timestamp, so a restart seldom needs the list of all hours.
+        let now = stores.timestamp().await.ok().map(|ts| Hour::of(feed_id, ts));
+        let last = match self.segments_in(now.into_iter().flat_map(|it| [it.previous(), it])).await?.pop() {
+            None => self.newest_segment(Some(feed_id)).await?,
+            recent => recent,
         };
-        if unless_damaged(self.segment(last).await)?.is_some() {
-            return Ok(Some(last.to));
+        let Some(last) = last else { return Ok(None) };
+        match self.segment(last).await {
+            Err(Error::Damaged { .. }) => {
+                self.objects.delete(&last.name()).await?;
+                Ok((last.from < last.to).then_some(last.from))
+            }
+            Err(error) if !error.is_unreadable() => Err(error),
+            Ok(_) | Err(_) => Ok(Some(last.to)),
         }
-        self.objects.delete(&last.name()).await?;
-        Ok((last.from < last.to).then_some(last.from))
     }
 
     /// Writes an empty segment at the present position, to which the next backup links.
-    async fn begin(&self, source: &impl Source) -> Result<Position> {
+    async fn begin(&self, stores: &impl Stores, source: &impl Source) -> Result<Position> {
         let (_, first) = source.next(None).await?.ok_or_else(|| Error::port("the feed was dropped"))?;
-        self.put_segment(
-            Segment { feed_id: source.feed_id(), to: first, from: first },
-            source.options().origin,
-            &[],
-        )
-        .await?;
+        self.write(stores, source, [first, first], &[]).await?;
         Ok(first)
     }
 
-    /// Writes segments until changes are gone, or the source fails. It saves what it has got by then.
+    /// Writes segments until changes are gone, or the source fails.
     async fn save(&self, stores: &impl Stores, source: &impl Source, mut from: Position) -> Result<()> {
-        loop {
-            let (mut to, mut bytes, mut end) = (from, Vec::new(), None);
-            // The timer also ends a segment when the cluster has gone, which is when its changes count most.
-            let mut timer = pin!(stores.sleep(SEGMENT_TIME));
-            while bytes.len() < SEGMENT_BYTES && end.is_none() {
-                let next = pin!(source.next(Some(to)));
-                let next = if to == from {
-                    next.await
-                } else {
-                    let Either::Right((next, _)) = select(&mut timer, next).await else { break };
-                    next
-                };
-                match next {
-                    Ok(Some((changes, position))) => {
-                        changes.iter().for_each(|change| put_change(change, &mut bytes));
-                        to = position;
-                    }
-                    last => end = Some(last.map(drop)),
-                }
-            }
-            if to > from {
-                let segment = Segment { feed_id: source.feed_id(), to, from };
-                let origin = Origin { roles: stores.roles().await, ..source.options().origin };
-                self.put_segment(segment, origin, &bytes).await?;
-                source.on_event(FollowEvent::Saved(to));
-            }
-            if let Some(end) = end {
-                return end;
-            }
+        while let ControlFlow::Continue(to) = self.save_one(stores, source, from, SEGMENT_TIME).await? {
             from = to;
         }
+        Ok(())
+    }
+
+    /// Writes the changes that arrive within a time, and returns their end. If further ones are gone, or the source fails, it
+    /// saves what it has got by then.
+    async fn save_one(
+        &self,
+        stores: &impl Stores,
+        source: &impl Source,
+        from: Position,
+        time: Duration,
+    ) -> Result<ControlFlow<(), Position>> {
+        let (mut to, mut bytes, mut end) = (from, Vec::new(), None);
+        // The timer also ends a segment when the cluster has gone, which is when its changes count most.
+        let mut timer = pin!(stores.sleep(time));
+        while bytes.len() < SEGMENT_BYTES && end.is_none() {
+            let next = pin!(source.next(Some(to)));
+            let next = if to == from {
+                next.await
+            } else {
+                let Either::Right((next, _)) = select(&mut timer, next).await else { break };
+                next
+            };
+            match next {
+                Ok(Some((changes, position))) => {
+                    changes.iter().for_each(|change| put_change(change, &mut bytes));
+                    to = position;
+                }
+                last => end = Some(last.map(drop)),
+            }
+        }
+        if to > from {
+            self.write(stores, source, [from, to], &bytes).await?;
+            source.on_event(FollowEvent::Saved(to));
+        }
+        end.map_or(Ok(ControlFlow::Continue(to)), |end| end.map(ControlFlow::Break))
+    }
+
+    async fn write(
+        &self,
+        stores: &impl Stores,
+        source: &impl Source,
+        [from, to]: [Position; 2],
+        changes: &[u8],
+    ) -> Result<()> {
+        let origin = Origin { roles: stores.roles().await, ..source.options().origin };
+        self.put_segment(Segment { feed_id: source.feed_id(), to, from, size_bytes: 0 }, origin, changes).await
     }
 
     /// Takes a backup whenever the segments lead from none to their end. It returns only errors.
     async fn keep_base(&self, stores: &impl Stores, source: &impl Source, progress: &Progress) -> Result<()> {
         loop {
             source.on_event(FollowEvent::Based(self.ensure_base(stores, source, progress).await?));
-            while self.has_base(source.feed_id()).await? {
+            stores.sleep(BASE_CHECK_INTERVAL).await;
+            while self.has_base(stores, source).await {
                 stores.sleep(BASE_CHECK_INTERVAL).await;
             }
             source.on_event(FollowEvent::BaseLost);
         }
     }
 
-    async fn has_base(&self, feed_id: u64) -> Result<bool> {
-        let (entries, segments) = (self.catalog(None).await?, self.segments().await?);
-        let end = segments.iter().rfind(|it| it.feed_id == feed_id).map(|it| it.to).unwrap_or_default();
-        let mut links = entries.iter().filter(|it| it.state != State::Damaged).filter_map(Entry::link);
-        Ok(links.any(|it| {
-            it.feed_id == feed_id && it.chain(&segments).last().map_or(it.after, |last| last.to) >= end
-        }))
+    /// Looks until it has an answer. Its failures must not end the saving.
+    async fn has_base(&self, stores: &impl Stores, source: &impl Source) -> bool {
+        loop {
+            match self.look_for_base(source.feed_id()).await {
+                Ok(found) => return found,
+                Err(error) => source.on_event(FollowEvent::BaseFailed(error)),
+            }
+            stores.sleep(BASE_PAUSE).await;
+        }
+    }
+
+    /// Tries only the newest backup of the feed: the way from an older one leads through the same segments.
+    async fn look_for_base(&self, feed_id: u64) -> Result<bool> {
+        let (listing, sizes) = (self.list().await?, self.unmarked_chunks().await?);
+        for &id in listing.complete.iter().rev() {
+            let base = bases(&[self.entry(id, &listing, &sizes).await?]).pop();
+            let Some((_, link)) = base.filter(|(_, link)| link.feed_id == feed_id) else { continue };
+            let hours = self.hours(Some(feed_id)).await?;
+            let segments = self.segments_in(link.hours(&hours, Times::Latest).iter().copied()).await?;
+            let reached = link.chain(&segments).last().map_or(link.after, |last| last.to);
+            return Ok(segments.last().is_none_or(|last| last.to <= reached));
+        }
+        Ok(false)
     }
 
     async fn ensure_base(
@@ -136,7 +176,7 @@ impl<O: Objects> Repository<O> {
         progress: &Progress,
     ) -> Result<Option<Box<Created>>> {
         let (mut created, mut is_repeated) = (None, false);
-        while !self.has_base(source.feed_id()).await? {
+        while !self.has_base(stores, source).await {
             // A resumed backup may have a cut from before the segments.
             if std::mem::replace(&mut is_repeated, true) {
                 stores.sleep(BASE_PAUSE).await;

@@ -14,24 +14,21 @@
 
 pub(crate) mod care;
 pub(crate) mod follow;
+mod listing;
 pub(crate) mod roll;
+pub(crate) mod timeline;
 
 use std::collections::BTreeMap;
 
 use bytes::{Buf, BufMut};
 use serde::{Deserialize, Serialize};
 use types::{
-    WallTime,
     feed::{Change, Position},
     txn::Timestamp,
 };
 
-use crate::{
-    BackupId, Entry, Error, Objects, Origin, Repository, Result, State, limits::SEGMENT_BYTES_MAX,
-    repository::encoded,
-};
-
-const HOUR_MS: u64 = 3_600_000;
+use self::listing::Hour;
+use crate::{Entry, Error, Objects, Origin, Repository, Result, limits::SEGMENT_BYTES_MAX, repository::encoded};
 
 /// The name of a segment. Those of one feed are ordered by their ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -39,6 +36,8 @@ pub struct Segment {
     pub feed_id: u64,
     pub to: Position,
     pub from: Position,
+    /// As listed; zero before it is written.
+    size_bytes: u64,
 }
 
 /// The place of a backup among the changes.
@@ -51,14 +50,6 @@ pub(crate) struct Link {
     /// A timestamp from after the cut: the backup has no later change.
     #[serde(with = "encoded::position")]
     pub(crate) ready: Position,
-}
-
-/// The times to which a backup can be rolled forward, both included.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Window {
-    pub id: BackupId,
-    pub from: WallTime,
-    pub to: WallTime,
 }
 
 /// The content of a segment: the length of some JSON in four bytes, that JSON, and each change behind its timestamp.
@@ -81,17 +72,17 @@ pub(crate) struct Header {
 
 impl Segment {
     pub(crate) fn name(self) -> String {
-        let hour = BackupId::after(None, WallTime(self.to.ts.time().0 / HOUR_MS * HOUR_MS));
-        format!("changes/{}/{hour}/{}-{}", self.feed_id, self.from, self.to)
+        format!("{}/{}-{}", Hour::of(self.feed_id, self.to.ts).name(), self.from, self.to)
     }
 
-    fn parse(name: &str) -> Option<Segment> {
+    fn parse(name: &str, size_bytes: u64) -> Option<Segment> {
         let ["changes", feed_id, _, ends] = name.split('/').collect::<Vec<_>>()[..] else { return None };
         let (from, to) = ends.split_once('-')?;
         let segment = Segment {
             feed_id: feed_id.parse().ok()?,
             to: Position::parse(to)?,
             from: Position::parse(from)?,
+            size_bytes,
         };
         (segment.name() == name).then_some(segment)
     }
@@ -109,32 +100,6 @@ impl Link {
     }
 }
 
-impl Window {
-    /// Returns the windows of the backups that are not known to be corrupt, the oldest first.
-    #[must_use]
-    pub fn all(entries: &[Entry], segments: &[Segment]) -> Vec<Window> {
-        let of = |entry: &Entry| {
-            let link = entry.link()?;
-            let to = link.chain(segments).last()?.to.resolved_ts().next().time();
-            Some(Window { id: entry.id, from: WallTime(link.ready.ts.time().0 + 1), to })
-                .filter(|it| it.from <= it.to)
-        };
-        entries.iter().filter(|entry| entry.state != State::Damaged).filter_map(of).collect()
-    }
-
-    /// Joins the windows that overlap.
-    #[must_use]
-    pub fn joined(mut windows: Vec<Window>) -> Vec<Window> {
-        windows.sort_by_key(|it| it.from);
-        windows.dedup_by(|next, joined| {
-            let overlaps = next.from <= joined.to;
-            joined.to = if overlaps { joined.to.max(next.to) } else { joined.to };
-            overlaps
-        });
-        windows
-    }
-}
-
 impl Entry {
     pub(crate) fn link(&self) -> Option<Link> {
         self.summary.as_ref()?.link
@@ -142,14 +107,6 @@ impl Entry {
 }
 
 impl<O: Objects> Repository<O> {
-    /// Lists the segments, ascending.
-    pub async fn segments(&self) -> Result<Vec<Segment>> {
-        let mut segments: Vec<_> =
-            self.objects.list("changes").await?.keys().filter_map(|it| Segment::parse(it)).collect();
-        segments.sort_unstable();
-        Ok(segments)
-    }
-
     /// Writes a segment. `changes` come from [`put_change`].
     async fn put_segment(
         &self,

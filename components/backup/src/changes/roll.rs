@@ -15,7 +15,7 @@ use types::{
 
 use super::Segment;
 use crate::{
-    BackupId, Error, Manifest, Objects, Progress, Repository, Result, Window,
+    BackupId, Error, Manifest, Objects, Progress, Repository, Result, Timeline,
     limits::CONCURRENCY,
     repository::{
         chunk::{self, Content},
@@ -46,24 +46,12 @@ struct Fold {
 }
 
 impl<O: Objects> Repository<O> {
-    /// Returns the newest backup that can be rolled forward to a time.
-    pub(crate) async fn base_for(&self, at: Timestamp) -> Result<BackupId> {
-        let windows = Window::all(&self.catalog(None).await?, &self.segments().await?);
-        let found = windows
-            .iter()
-            .rfind(|it| (Timestamp::at(it.from)..=Timestamp::at(it.to)).contains(&at))
-            .map(|it| it.id);
-        found.ok_or_else(|| Error::NotCovered(Window::joined(windows)))
-    }
-
     /// Finds the segments up to a time, and gives the manifest the keyspaces and roles at the end of the last one.
-    pub(crate) async fn plan_roll(&self, manifest: &mut Manifest, at: Timestamp) -> Result<Roll> {
-        let (all, end) = (self.segments().await?, Position::end_of(at.previous()));
-        let link = manifest.changes.filter(|link| link.ready <= end);
-        let mut segments: Vec<_> = link.iter().flat_map(|link| link.chain(&all)).collect();
-        let Some(last) = segments.iter().position(|it| it.to >= end) else {
-            return Err(Error::NotCovered(Window::all(&self.catalog(Some(manifest.id)).await?, &all)));
-        };
+    pub(crate) async fn plan_roll(&self, manifest: &mut Manifest, at: Timestamp, timeline: &Timeline) -> Result<Roll> {
+        let is_covered = timeline.windows.iter().any(|it| it.id == manifest.id && it.contains(at));
+        let (link, end) = (manifest.changes.filter(|_| is_covered), Position::end_of(at.previous()));
+        let mut segments: Vec<_> = link.iter().flat_map(|link| link.chain(&timeline.segments)).collect();
+        let last = segments.iter().position(|it| it.to >= end).ok_or_else(|| Error::NotCovered(timeline.joined()))?;
         segments.truncate(last + 1);
         let header = self.segment(segments[last]).await?.header;
         // Two clusters may have begun in an empty repository at the same moment.
@@ -147,17 +135,14 @@ impl<O: Objects> Repository<O> {
         progress: &Progress,
         mut take: impl FnMut(Edit),
     ) -> Result<()> {
-        let sizes = self.objects.list("changes").await?;
-        let sizes =
-            Vec::from_iter(roll.segments.iter().map(|it| sizes.get(&it.name()).copied().unwrap_or_default()));
-        progress.begin("reading changes", sizes.iter().sum());
+        progress.begin("reading changes", roll.segments.iter().map(|it| it.size_bytes).sum());
         let mut contents = stream::iter(&roll.segments)
             .map(|it| self.segment(*it))
             .buffered(CONCURRENCY)
-            .zip(stream::iter(sizes));
-        while let Some((content, size_bytes)) = contents.next().await {
+            .zip(stream::iter(&roll.segments));
+        while let Some((content, segment)) = contents.next().await {
             content?.changes.into_iter().filter(|it| it.ts < roll.at).for_each(|it| take(it.edit));
-            progress.advance(size_bytes);
+            progress.advance(segment.size_bytes);
         }
         Ok(())
     }

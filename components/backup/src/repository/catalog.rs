@@ -1,10 +1,12 @@
 //! The state of each backup, as far as manifests and the sizes and marks of chunks show it.
 
+use std::collections::BTreeMap;
+
 use serde::Serialize;
 use types::KeyRange;
 
 use crate::{
-    BackupId, Guarantee, Objects, Repository, Result, Totals, changes::Link, cut::flaws::UNCHECKED,
+    BackupId, Guarantee, Listing, Objects, Repository, Result, Totals, changes::Link, cut::flaws::UNCHECKED,
     error::unless_damaged,
 };
 
@@ -30,6 +32,8 @@ pub enum State {
     Disputed,
     /// It is complete, but placement could not be asked for disputes. It replaces no other backup either.
     Unchecked,
+    /// The storage keeps its manifest back, or that has a later format. It may be intact, so it keeps its chunks.
+    Unreadable,
 }
 
 /// The facts of a manifest, without its chunks.
@@ -50,36 +54,38 @@ impl<O: Objects> Repository<O> {
         for &id in
             listing.complete.union(&listing.unfinished).filter(|id| only.is_none_or(|only| only == **id))
         {
-            let mut entry = Entry {
-                id,
-                state: State::Unfinished,
-                summary: None,
-                restored_into: listing.restored_into(id),
-            };
-            if listing.complete.contains(&id) {
-                let manifest = unless_damaged(self.manifest(id).await)?;
-                entry.state = match manifest.as_ref().filter(|it| it.check_sizes(&sizes).is_ok()) {
-                    Some(it) if !it.disputed_regions(&KeyRange::ALL).is_empty() => State::Disputed,
-                    Some(it) if it.ranges.iter().any(|range| range.state.ends_with(UNCHECKED)) => {
-                        State::Unchecked
-                    }
-                    Some(_) => State::Complete,
-                    None => State::Damaged,
-                };
-                entry.summary = manifest.map(|manifest| Summary {
-                    totals: manifest.totals(&KeyRange::ALL),
-                    cluster_id: manifest.origin.cluster_id,
-                    link: manifest.changes,
-                    guarantee: manifest.guarantee,
-                    taken_at_millis: manifest.taken_at_millis,
-                });
-            }
-            entries.push(entry);
+            entries.push(self.entry(id, &listing, &sizes).await?);
         }
         // A backup that was pruned meanwhile is not damaged.
         let left = self.list().await?.complete;
         entries.retain(|entry| entry.state == State::Unfinished || left.contains(&entry.id));
         Ok(entries)
+    }
+
+    /// Describes a backup of a listing. `sizes` are those of the unmarked chunks.
+    pub(crate) async fn entry(&self, id: BackupId, listing: &Listing, sizes: &BTreeMap<String, u64>) -> Result<Entry> {
+        let entry = Entry { id, state: State::Unfinished, summary: None, restored_into: listing.restored_into(id) };
+        if !listing.complete.contains(&id) {
+            return Ok(entry);
+        }
+        let manifest = match self.manifest(id).await {
+            Err(error) if error.is_unreadable() => return Ok(Entry { state: State::Unreadable, ..entry }),
+            read => unless_damaged(read)?,
+        };
+        let state = match manifest.as_ref().filter(|it| it.check_sizes(sizes).is_ok()) {
+            Some(it) if !it.disputed_regions(&KeyRange::ALL).is_empty() => State::Disputed,
+            Some(it) if it.ranges.iter().any(|range| range.state.ends_with(UNCHECKED)) => State::Unchecked,
+            Some(_) => State::Complete,
+            None => State::Damaged,
+        };
+        let summary = manifest.map(|manifest| Summary {
+            totals: manifest.totals(&KeyRange::ALL),
+            cluster_id: manifest.origin.cluster_id,
+            link: manifest.changes,
+            guarantee: manifest.guarantee,
+            taken_at_millis: manifest.taken_at_millis,
+        });
+        Ok(Entry { state, summary, ..entry })
     }
 }
 
@@ -91,6 +97,7 @@ impl From<State> for &'static str {
             State::Damaged => "damaged",
             State::Disputed => "disputed",
             State::Unchecked => "unchecked",
+            State::Unreadable => "unreadable",
         }
     }
 }

@@ -79,12 +79,22 @@ impl<O: Objects> Repository<O> {
     async fn check_key(&self) -> Result<()> {
         let Listing { complete, unfinished, .. } = self.list().await?;
         let manifests = complete.iter().rev().map(|id| name_of(*id, MANIFEST));
-        let has_backup = !complete.is_empty() || !unfinished.is_empty();
-        let segment = if has_backup { None } else { self.segments().await?.pop().map(crate::Segment::name) };
-        for name in
-            manifests.chain(complete.union(&unfinished).map(|id| name_of(*id, STARTED))).chain(segment)
-        {
-            let Some(object) = self.objects.get(&name).await? else { continue };
+        let names = manifests.chain(complete.union(&unfinished).map(|id| name_of(*id, STARTED)));
+        let mut refusal = None;
+        for name in names.map(Some).chain([None]) {
+            let name = match name {
+                None => self.newest_segment(None).await?.map(crate::Segment::name),
+                name => name,
+            };
+            let Some(name) = name else { break };
+            let object = match self.objects.get(&name).await {
+                Err(error @ Error::Refused(_)) => {
+                    refusal.get_or_insert(error);
+                    None
+                }
+                read => read?,
+            };
+            let Some(object) = object else { continue };
             if object.is_empty() && name.ends_with(STARTED) {
                 return if self.key.is_some() { Err(KeyFlaw::Needless.into()) } else { Ok(()) };
             }
@@ -93,7 +103,8 @@ impl<O: Objects> Repository<O> {
                 opened => return opened.map(drop),
             }
         }
-        Ok(())
+        // Without any object that shows the key, a second key could enter the repository.
+        refusal.map_or(Ok(()), Err)
     }
 
     /// Lists the backups. It ignores the objects of other programs.

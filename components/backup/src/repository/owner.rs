@@ -5,13 +5,13 @@
 
 use bytes::Bytes;
 
-use crate::{Error, Listing, Objects, Repository, Result, error::unless_damaged};
+use crate::{Error, Listing, Objects, Repository, Result, error::if_usable};
 
 const FOLDER: &str = "owners";
 
 impl<O: Objects> Repository<O> {
     /// Refuses the repository of another cluster. It changes nothing.
-    pub(crate) async fn check_owner(&self, cluster_id: &str) -> Result<()> {
+    pub async fn check_owner(&self, cluster_id: &str) -> Result<()> {
         let owners = match self.cluster_of_content().await? {
             Some(owner) => vec![owner],
             None => self.marked_owners().await?,
@@ -35,7 +35,7 @@ impl<O: Objects> Repository<O> {
     /// Lets any cluster use a repository without backups and changes.
     pub(crate) async fn disown_if_empty(&self) -> Result<()> {
         let owners = self.marked_owners().await?;
-        if self.list().await? == Listing::default() && self.segments().await?.is_empty() {
+        if self.list().await? == Listing::default() && self.newest_segment(None).await?.is_none() {
             self.delete_all(owners.iter().map(|id| mark_of(id))).await?;
         }
         Ok(())
@@ -46,8 +46,8 @@ impl<O: Objects> Repository<O> {
         if let Some(newest) = self.newest_manifest().await? {
             return Ok(Some(newest.origin.cluster_id));
         }
-        for segment in self.segments().await? {
-            if let Some(content) = unless_damaged(self.segment(segment).await)? {
+        for segment in self.newest_segments(None).await? {
+            if let Some(content) = if_usable(self.segment(segment).await)? {
                 return Ok(Some(content.header.cluster_id));
             }
         }

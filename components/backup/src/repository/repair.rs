@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 
 use super::{chunk, manifest::Chunk};
-use crate::{BackupId, Objects, Repository, Result, Verified, error::unless_damaged};
+use crate::{BackupId, Objects, Repository, Result, Verified, error::{if_usable, unless_damaged}};
 
 /// The end of a mark's name, behind the name of its chunk. Older binaries ignore such an object.
 const MARK: &str = ".corrupt";
@@ -76,7 +76,7 @@ impl<O: Objects> Repository<O> {
     /// Writes a chunk again, from the first of these objects that has its content. Returns whether it then reads back intact.
     async fn replace(&self, chunk: &Chunk, sources: impl Iterator<Item = String>) -> Result<bool> {
         for source in sources {
-            let Some(content) = unless_damaged(self.chunk_content(&source).await)? else { continue };
+            let Some(content) = if_usable(self.chunk_content(&source).await)? else { continue };
             // The encryption covers the name, so a plain copy would not do.
             let object = self.seal(&chunk.name(), &content);
             // Manifests have the size, which another version of the compression may not reproduce.

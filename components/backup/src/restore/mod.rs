@@ -24,7 +24,7 @@ use types::{KeyRange, OpenRestore, RestoreStage, Restores, txn::Timestamp};
 use self::copy::Transfer;
 use crate::{
     BackupId, Error, Facts, Listing, Manifest, Objects, Progress, Repository, Restored, Result, Stores,
-    Target,
+    Target, Timeline, Times,
     changes::roll::Roll,
     limits::FOLD_BYTES_MAX,
     repository::claim::{Claim, Holder},
@@ -37,6 +37,8 @@ pub struct RestoreOptions {
     pub id: Option<BackupId>,
     /// The changes before this timestamp are applied to the backup. `None`: that of the open restore, or none.
     pub at: Option<Timestamp>,
+    /// The timeline from which the caller has chosen `at`. It saves a second listing.
+    pub timeline: Option<Timeline>,
     /// The memory for the changes; `None`: the default.
     pub fold_bytes_max: Option<usize>,
     /// The cluster that is written.
@@ -82,8 +84,15 @@ impl<O: Objects> Repository<O> {
             seen.open.as_ref().map(|open| open.backup_id.split_once('@').unwrap_or((&open.backup_id, "")));
         options.at =
             options.at.or_else(|| open?.1.parse().ok().map(Timestamp).filter(|_| options.id.is_none()));
+        let mut timeline = options.timeline.take();
         let named = match (options.id.or_else(|| open?.0.parse().ok()), options.at) {
-            (None, Some(at)) => Some(self.base_for(at).await?),
+            (None, Some(at)) => {
+                let timeline = match &mut timeline {
+                    Some(known) => known,
+                    none => none.insert(self.timeline(&self.catalog(None).await?, Times::At(at)).await?),
+                };
+                Some(timeline.find(at).ok_or_else(|| Error::NotCovered(timeline.joined()))?)
+            }
             (named, _) => named,
         };
         let id = named.or_else(|| listing.complete.last().copied()).ok_or(Error::NoBackup(None))?;
@@ -106,9 +115,14 @@ impl<O: Objects> Repository<O> {
         }
         let holder = Holder::Restore { cluster_id: options.cluster_id, revision: seen.revision };
         let mut manifest = manifest.ok_or(Error::NoBackup(named))?;
-        let roll = match options.at {
-            Some(at) => Some(self.plan_roll(&mut manifest, at).await?),
-            None => None,
+        let roll = match (options.at, timeline) {
+            (Some(at), Some(timeline)) => Some(self.plan_roll(&mut manifest, at, &timeline).await?),
+            (Some(at), None) => {
+                let base = manifest.changes.map(|link| (id, link));
+                let timeline = self.timeline_of(base.as_slice(), Times::At(at)).await?;
+                Some(self.plan_roll(&mut manifest, at, &timeline).await?)
+            }
+            (None, _) => None,
         };
         Ok(Restore {
             manifest,

@@ -2,11 +2,11 @@
 
 use std::{
     cell::{Cell, RefCell},
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
 };
 
 use backup::{
-    FollowEvent, Source, Window,
+    FollowEvent, Source, State, Times, Window,
     mem::{Pairs, yield_once},
 };
 use types::{
@@ -92,8 +92,8 @@ impl Followed {
 
     fn windows(&self) -> Vec<Window> {
         let repository = self.repository();
-        let (entries, segments) = (block_on(repository.catalog(None)), block_on(repository.segments()));
-        Window::joined(Window::all(&entries.expect("it is read"), &segments.expect("it is read")))
+        let timeline = async { repository.timeline(&repository.catalog(None).await?, Times::All).await };
+        block_on(timeline).expect("it is read").joined()
     }
 
     async fn restore(&self, target: &MemCluster, options: RestoreOptions) -> Result<()> {
@@ -261,4 +261,134 @@ fn changes_without_a_backup_keep_another_cluster_out() {
     let mut other = options();
     other.origin.cluster_id.push('7');
     assert!(matches!(block_on(followed.repository().plan_backup(&other)), Err(Error::OtherCluster(_))));
+}
+
+/// A repository that notes its listings, and keeps back the objects whose names have some part.
+#[derive(Default)]
+struct Observed {
+    objects: MemObjects,
+    listed: RefCell<Vec<String>>,
+    archived: String,
+    fails_to_list_chunks: bool,
+}
+
+impl Objects for &Observed {
+    async fn put(&self, name: &str, bytes: Bytes) -> Result<()> {
+        self.objects.put(name, bytes).await
+    }
+
+    async fn get(&self, name: &str) -> Result<Option<Bytes>> {
+        if !self.archived.is_empty() && name.contains(&self.archived) {
+            return Err(Error::Refused("it is archived".into()));
+        }
+        self.objects.get(name).await
+    }
+
+    async fn list(&self, folder: &str) -> Result<BTreeMap<String, u64>> {
+        self.listed.borrow_mut().push(folder.to_owned());
+        if self.fails_to_list_chunks && folder == "chunks" {
+            return Err(Error::port("the listing fails"));
+        }
+        self.objects.list(folder).await
+    }
+
+    async fn folders(&self, folder: &str) -> Result<BTreeSet<String>> {
+        self.listed.borrow_mut().push(format!("the folders of {folder}"));
+        self.objects.folders(folder).await
+    }
+
+    async fn delete(&self, name: &str) -> Result<()> {
+        self.objects.delete(name).await
+    }
+}
+
+impl Observed {
+    fn of(followed: &Followed) -> Observed {
+        Observed { objects: followed.objects.clone(), ..Observed::default() }
+    }
+
+    /// Starts a command, and kills it when it has written this number of segments.
+    fn follow(&self, followed: &Followed, segment_count: usize) {
+        let end = followed.names("changes").len() + segment_count;
+        let mut command = Box::pin(async {
+            Repository::open(self, None).await?.follow(&followed.cluster, followed, &Progress::default()).await
+        });
+        assert!((0..10_000).any(|_| {
+            assert!((&mut command).now_or_never().is_none());
+            followed.names("changes").len() >= end
+        }));
+    }
+
+    /// Returns the number of listings of segments since the last call. None has had more than an hour, and none was repeated.
+    fn take_hour_count(&self) -> usize {
+        let mut hours = self.listed.take();
+        hours.retain(|folder| folder.starts_with("changes"));
+        assert!(hours.iter().all(|folder| folder.split('/').count() == 3), "{hours:?}");
+        assert_eq!(BTreeSet::from_iter(&hours).len(), hours.len(), "{hours:?}");
+        hours.len()
+    }
+}
+
+#[test]
+fn commands_list_only_the_hours_that_they_need() {
+    let (followed, mut ends) = (Followed::default(), Vec::new());
+    for hour in 0..30 {
+        followed.cluster.now.update(|now| now + Duration::from_hours(1));
+        if hour == 28 {
+            block_on(create(followed.objects.clone(), &followed.cluster)).unwrap();
+        }
+        followed.follow(1, 1);
+        ends.push(followed.windows()[0].to);
+    }
+    let observed = Observed::of(&followed);
+    let repository = Repository::new(&observed);
+    observed.follow(&followed, 1);
+    assert!(observed.listed.borrow().len() <= 10, "{:?}", observed.listed);
+    observed.take_hour_count();
+
+    let entries = block_on(repository.catalog(None)).unwrap();
+    let latest = block_on(repository.timeline(&entries, Times::Latest)).unwrap().latest();
+    assert_eq!(latest, Some(followed.windows()[0].to));
+    assert!(observed.take_hour_count() <= 4);
+    for at in [ends[1], WallTime(ends[1].0 + 3_599_000), ends[29]] {
+        let options = RestoreOptions { at: Some(Timestamp::at(at)), ..RestoreOptions::default() };
+        block_on(repository.restore(&MemCluster::default(), options)).unwrap();
+        assert!(observed.take_hour_count() <= 4);
+        followed.restore_at(at).unwrap();
+    }
+    block_on(repository.create(&followed.cluster, &options(), &Progress::default())).unwrap();
+    assert_eq!(observed.take_hour_count(), 1);
+}
+
+#[test]
+fn an_unreadable_backup_keeps_its_chunks_and_stops_only_its_own_restore() {
+    let (followed, progress) = (Followed { cluster: filled(), ..Followed::default() }, Progress::default());
+    followed.follow(1, 2);
+    let full = CreateOptions { is_full: true, ..options() };
+    block_on(followed.repository().create(&followed.cluster, &full, &progress)).unwrap();
+    let ([old, new], chunks) = (<[_; 2]>::try_from(ids(&followed.objects)).unwrap(), followed.names("chunks"));
+    let observed = Observed { archived: format!("/{old}/"), ..Observed::of(&followed) };
+    let repository = Repository::new(&observed);
+    observed.follow(&followed, 5);
+
+    let entries = block_on(repository.catalog(None)).unwrap();
+    assert_eq!(Vec::from_iter(entries.iter().map(|it| it.state)), [State::Unreadable, State::Complete]);
+    let latest = block_on(repository.timeline(&entries, Times::Latest)).unwrap().latest().map(Timestamp::at);
+    let restore = |options| block_on(repository.restore(&followed.cluster, options)).map(|it| it.manifest.id);
+    assert_eq!(restore(RestoreOptions { at: latest, ..RestoreOptions::default() }).unwrap(), new);
+    assert!(matches!(restore(RestoreOptions { id: Some(old), ..RestoreOptions::default() }), Err(Error::Refused(_))));
+    let verified = block_on(repository.verify_readable(&[old, new], &KeyRange::ALL, &progress)).unwrap();
+    assert_eq!((verified.unreadable, verified.damage.len()), ([old].into(), 0));
+
+    block_on(prune(&observed, Retention::default())).unwrap();
+    assert_eq!(followed.names("chunks"), chunks);
+    block_on(prune(&observed, Retention { removed: Some(old), ..Retention::default() })).unwrap();
+    assert_eq!(ids(&followed.objects), [new]);
+}
+
+#[test]
+fn a_look_for_the_backup_that_fails_does_not_end_the_saving() {
+    let followed = Followed::default();
+    followed.follow(1, 1);
+    Observed { fails_to_list_chunks: true, ..Observed::of(&followed) }.follow(&followed, 10);
 }

@@ -24,7 +24,7 @@ pub(super) fn of(error: Error, key_mode: KeyMode) -> Failure {
     let hinted = |code, hint: &str| Failure::new(code, &text).hint(hint);
     let refused = |hint: &str| Failure::new(Code::Refused, format!("nothing was done: {text}")).hint(hint);
     match error {
-        Error::Port(error) => error.downcast().map_or_else(|_| Failure::new(Code::Failed, &text), |own| *own),
+        Error::Port(error) | Error::Refused(error) => error.downcast().map_or_else(|_| Failure::new(Code::Failed, &text), |own| *own),
         Error::Silent(_) => Failure::new(Code::Unreachable, text),
         Error::NoCut { key, regions, silent } => no_cut(&key_text(&key), &regions, &silent),
         Error::PinLost { .. } => Failure::new(Code::Unavailable, "the stores have dropped the backup's snapshots too many times")
@@ -51,7 +51,7 @@ pub(super) fn of(error: Error, key_mode: KeyMode) -> Failure {
         Error::NotCovered(windows) => hinted(Code::NotFound, &Vec::from_iter(window_lines(&windows)).join("\n")),
         Error::NoSoundBackup => Failure::new(
             Code::Failed,
-            "nothing was removed: every backup is corrupt, disputed or unchecked",
+            "nothing was removed: every backup is corrupt, unreadable, disputed or unchecked",
         )
         .hint(
             "`sheaf backup verify` lists the corrupt objects, and `sheaf backup create --full` makes an intact backup",

@@ -81,7 +81,7 @@ pub(super) async fn run(args: Args) -> Result<Code> {
         (RefCell::new(create::origin(&cluster)), Default::default());
     let followed =
         Followed { cluster: &cluster, feed_id, rate: args.rate, origin, watch, saved_ts, has_base, stop_ts };
-    repository.plan_backup(&followed.options()).await?;
+    repository.check_owner(&followed.options().origin.cluster_id).await?;
     if args.dry_run {
         print_dry_run(&format!(
             "This saves every change of cluster {}, through a feed named {FEED}",

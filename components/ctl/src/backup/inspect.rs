@@ -1,6 +1,6 @@
 //! `sheaf backup list`, `show` and `verify`. They need no cluster.
 
-use backup::{BackupId, CheckedChanges, Damage, Entry, Guarantee, Progress, State, Totals, Verified, Window};
+use backup::{BackupId, CheckedChanges, Damage, Entry, Guarantee, Progress, State, Times, Totals, Verified};
 use client::KeyRange;
 use serde::Serialize;
 use serde_json::json;
@@ -64,7 +64,7 @@ pub(super) async fn list(ListArgs { place, output }: ListArgs) -> Result<Code> {
             Some(format!("A restore of {} into cluster {} has not ended.", entry.id, entry.restored_into?))
         });
         let head = units::counted(lines.len() as u64, "backup");
-        let windows = Window::joined(Window::all(&entries, &repository.segments().await?));
+        let windows = repository.timeline(&entries, Times::All).await?.joined();
         let restorable = spans_json(windows.iter().map(|it| (it.from, it.to)));
         let answer =
             Answer::new("sheaf.backup.list/v1", json!({ "backups": lines, "restorable": restorable }), head);
@@ -112,7 +112,7 @@ pub(super) async fn verify(Args { place, id, output }: Args) -> Result<Code> {
         let is_asked = |own: &BackupId| id.is_none_or(|id| id == *own);
         let mut ids: Vec<_> = listing.complete.into_iter().filter(is_asked).collect();
         let unfinished: Vec<_> = listing.unfinished.into_iter().filter(is_asked).collect();
-        let verified = watch(&progress, repository.verify(&ids, &KeyRange::ALL, &progress)).await??;
+        let verified = watch(&progress, repository.verify_readable(&ids, &KeyRange::ALL, &progress)).await??;
         ids.retain(|id| !verified.pruned.contains(id));
         if ids.is_empty() {
             return Err(place.no_backup(id));
@@ -126,8 +126,8 @@ pub(super) async fn verify(Args { place, id, output }: Args) -> Result<Code> {
             );
         }
         let mut entries = repository.catalog(id).await?;
-        let is_corrupt = |entry: &&mut Entry| verified.damage.iter().any(|it| it.backups.contains(&entry.id));
-        entries.iter_mut().filter(is_corrupt).for_each(|entry| entry.state = State::Damaged);
+        let is_lacking = |entry: &&mut Entry| !is_sound(&verified, entry.id);
+        entries.iter_mut().filter(is_lacking).for_each(|entry| entry.state = State::Damaged);
         // One backup is restored without changes.
         let changes =
             watch(&progress, repository.verify_changes(if id.is_none() { &entries } else { &[] }, &progress))
@@ -149,10 +149,12 @@ fn verdict(
 ) -> Answer {
     let Verified { chunk_count, stored_bytes, damage, .. } = verified;
     let damage = Vec::from_iter(damage.iter().chain(&changes.damage));
-    let sound: Vec<_> = ids.iter().filter(|id| damage.iter().all(|it| !it.backups.contains(id))).collect();
+    let sound: Vec<_> = ids.iter().filter(|id| is_sound(verified, **id)).collect();
+    let unread = unread_lines(verified, changes.unreadable_count);
     let (backups, chunks) =
         (units::counted(ids.len() as u64, "backup"), units::counted(*chunk_count, "chunk"));
     let head = match damage.len() {
+        0 if !unread.is_empty() => format!("Intact: {} of {backups}. Some objects are UNREADABLE.", sound.len()),
         0 => format!("Intact: {backups} with {chunks}, {}.", units::size(*stored_bytes)),
         count if verified.damage.is_empty() => format!(
             "CORRUPT: {} of changes. The backups themselves are intact.",
@@ -182,7 +184,8 @@ fn verdict(
             Table::new([Left("OBJECT"), Left("BACKUPS"), Left("CAUSE")], damage.iter().copied().map(row)),
         )
         .foot(window_lines(&changes.windows).chain(gaps))
-        .foot(unfinished.iter().map(remark))
+        .code_if(!unread.is_empty(), Code::Attention)
+        .foot(unfinished.iter().map(remark).chain(unread))
         .foot(
             disputed.iter().map(|id| format!("Backup {id} may have wrong values: it has a disputed region.")),
         )
@@ -199,6 +202,19 @@ fn verdict(
         )
         .code_if(!unfinished.is_empty() || !disputed.is_empty() || !changes.gaps.is_empty(), Code::Attention)
         .code_if(!damage.is_empty(), Code::Failed)
+}
+
+fn is_sound(verified: &Verified, id: BackupId) -> bool {
+    !verified.unreadable.contains(&id) && verified.damage.iter().all(|it| !it.backups.contains(&id))
+}
+
+/// Names what a check could not read.
+pub(super) fn unread_lines(verified: &Verified, segment_count: u64) -> Vec<String> {
+    let backups = verified.unreadable.iter().map(|id| format!("Backup {id} needs an object that cannot be read."));
+    let cause = verified.refusal.iter().map(|error| format!("The first such error: {error}"));
+    let segments = (segment_count > 0)
+        .then(|| format!("{} of changes cannot be read.", units::counted(segment_count, "segment")));
+    backups.chain(cause).chain(segments).collect()
 }
 
 fn table(lines: &[Line]) -> Table {

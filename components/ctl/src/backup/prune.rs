@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use backup::{BackupId, Disposition, Entry, Progress, Pruned, Pruning, Retention, State, Window};
+use backup::{BackupId, Disposition, Entry, Progress, Pruned, Pruning, Retention, State, Times};
 
 use super::{
     prompt,
@@ -53,7 +53,7 @@ pub(super) async fn run(args: Args) -> Result<Code> {
     let pruning = watch(&progress, repository.plan_pruning(retention, &progress)).await??;
     let (mut consequences, has_agreed) = (consequences(&pruning), args.yes);
     let entries = Vec::from_iter(pruning.backups.iter().map(|(entry, _)| entry.clone()));
-    let windows = Window::all(&entries, &repository.segments().await?);
+    let windows = repository.timeline(&entries, Times::Starts).await?.windows;
     if let Some(first) = windows.first().filter(|it| pruning.removed.contains(&it.id)) {
         let end = windows
             .iter()
@@ -137,6 +137,9 @@ fn report(place: &Place, pruning: &Pruning, pruned: Pruned) -> Code {
             place.command("prune")
         ));
         code = Code::Attention;
+    }
+    for Entry { id, .. } in pruning.with_disposition(Disposition::Kept).filter(|it| it.state == State::Unreadable) {
+        print_line(&format!("Backup {id} is unreadable, so all changes stay, and all chunks that it may reference."));
     }
     let Some(id) = waits_for else { return code };
     print_line(&format!(

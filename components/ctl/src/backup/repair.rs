@@ -4,6 +4,7 @@ use backup::{Progress, Repaired};
 use client::KeyRange;
 
 use super::{
+    inspect::unread_lines,
     prompt,
     storage::{IfMissing, Place},
     watch,
@@ -30,7 +31,8 @@ pub(super) async fn run(Args { place, dry_run, yes }: Args) -> Result<Code> {
     if ids.is_empty() {
         return Err(place.no_backup(None));
     }
-    let verified = watch(&progress, repository.verify(&ids, &KeyRange::ALL, &progress)).await??;
+    let verified = watch(&progress, repository.verify_readable(&ids, &KeyRange::ALL, &progress)).await??;
+    unread_lines(&verified, 0).iter().for_each(|line| print_line(line));
     let objects = units::counted(verified.damage.len() as u64, "corrupt object");
     let consequences = format!(
         "The repository has {objects}. Each corrupt chunk will be replaced from a duplicate, or else marked as corrupt"
@@ -44,7 +46,7 @@ pub(super) async fn run(Args { place, dry_run, yes }: Args) -> Result<Code> {
         watch(&Progress::default(), repository.repair(&verified)).await??;
     print_line(&format!("Repaired {chunk_count} of {objects}."));
     if corrupt.is_empty() {
-        return Ok(Code::Done);
+        return Ok(if verified.unreadable.is_empty() { Code::Done } else { Code::Attention });
     }
     for id in corrupt {
         print_line(&format!("Backup {id} is CORRUPT. To remove it: {} --id {id}", place.command("prune")));

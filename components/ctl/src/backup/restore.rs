@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use backup::{
-    BackupId, Error, Facts, Manifest, Progress, Repository, RestoreOptions, Restored, Stores, Tally, Window,
+    BackupId, Error, Facts, Manifest, Progress, Repository, RestoreOptions, Restored, Stores, Tally, Timeline, Times,
 };
 use tokio::time::timeout;
 use types::{Feature, KeyMode, KeyRange, Keyspace, RestoreStage, WallTime, memcomparable, txn::Timestamp};
@@ -67,17 +67,17 @@ pub(super) async fn run(args: Args) -> Result<Code> {
     let mut range = args.range.filled(args.key_format)?;
     let repository = args.place.open(IfMissing::Fail).await?;
     let cluster = Cluster::connect(&args.changing.endpoints).await?;
-    let (at, mut form) = (Box::pin(time_of(&args, &repository, &cluster)).await?, Ok(()));
+    let ((at, timeline), mut form) = (Box::pin(time_of(&args, &repository, &cluster)).await?, Ok(()));
     if args.keyspace.is_named() {
         // The range depends on the backup's names, and an open restore determines the backup.
         let open = cluster.restores().await?.open.map(|open| open.range);
-        let whole = Box::pin(prepare(&args, &repository, &cluster, open.unwrap_or_default(), at)).await?;
+        let whole = Box::pin(prepare(&args, &repository, &cluster, open.unwrap_or_default(), at, timeline.clone())).await?;
         range = Box::pin(keyspaces::stored_range(&args.keyspace, &range, &cluster, &whole)).await?;
     } else if cluster.settings.key_mode != KeyMode::Raw {
         form = check_full_form(&cluster.settings, &range);
         memcomparable::encode_range(&mut range);
     }
-    let mut restore = Box::pin(prepare(&args, &repository, &cluster, range.clone(), at)).await?;
+    let mut restore = Box::pin(prepare(&args, &repository, &cluster, range.clone(), at, timeline)).await?;
     // The backup may have a keyspace that the cluster does not know.
     if form.is_err() && !restore.is_resumed() && !restore.has_keys(&range).await? {
         form?;
@@ -125,29 +125,30 @@ pub(super) async fn abandon(changing: Changing) -> Result<Code> {
     Ok(Code::Done)
 }
 
+/// Returns the chosen time, with the timeline that was listed for it.
 async fn time_of(
     args: &Args,
     repository: &Repository<Storage>,
     cluster: &Cluster,
-) -> Result<Option<Timestamp>> {
+) -> Result<(Option<Timestamp>, Option<Timeline>)> {
     match args.at {
-        None => Ok(None),
-        Some(At::Time(at)) => Ok(Some(at)),
+        None => Ok((None, None)),
+        Some(At::Time(at)) => Ok((Some(at), None)),
         // A repeated command keeps its time, although newer changes may have come.
         Some(At::Latest)
             if args.id.is_none()
                 && cluster.restores().await?.open.is_some_and(|it| it.backup_id.contains('@')) =>
         {
-            Ok(None)
+            Ok((None, None))
         }
         Some(At::Latest) => {
             let entries = repository.catalog(args.id).await?;
-            let latest = Window::all(&entries, &repository.segments().await?).iter().map(|it| it.to).max();
-            let latest = latest.ok_or(Error::NotCovered(Vec::new()))?;
+            let timeline = repository.timeline(&entries, Times::Latest).await?;
+            let latest = timeline.latest().ok_or(Error::NotCovered(Vec::new()))?;
             let newer = entries
                 .iter()
                 .rfind(|it| it.summary.as_ref().is_some_and(|it| it.taken_at_millis > latest.0));
-            let Some(newer) = newer else { return Ok(Some(Timestamp::at(latest))) };
+            let Some(newer) = newer else { return Ok((Some(Timestamp::at(latest)), Some(timeline))) };
             let text = format!(
                 "backup {} is newer than the last saved change, of {}",
                 newer.id,
@@ -161,7 +162,7 @@ async fn time_of(
 /// Warns an operator who wants the newest state, and has left out `--at` or has changes behind a gap.
 async fn warn_of_later_changes(repository: &Repository<Storage>, restore: &Restore<'_>) -> Result<()> {
     let reached = restore.options.at.map_or(WallTime(restore.manifest.taken_at_millis), Timestamp::time);
-    let saved = repository.segments().await?.pop().map(|last| last.to.resolved_ts().time());
+    let saved = repository.newest_segment(None).await?.map(|last| last.to.resolved_ts().time());
     if let Some(saved) = saved.filter(|saved| *saved > reached) {
         print_error(&format!(
             "WARNING: the repository has later changes, up to {}. `sheaf backup list` shows the times that --at can restore.",
@@ -178,6 +179,7 @@ async fn prepare<'a>(
     cluster: &'a Cluster,
     range: KeyRange,
     at: Option<Timestamp>,
+    timeline: Option<Timeline>,
 ) -> Result<Restore<'a>> {
     let (cluster_id, key_mode) = (cluster.settings.cluster_id.0, cluster.settings.key_mode);
     // Half of the size at which a store splits leaves room to grow.
@@ -187,6 +189,7 @@ async fn prepare<'a>(
     let options = RestoreOptions {
         id: args.id,
         at,
+        timeline,
         fold_bytes_max: None,
         cluster_id,
         range,

@@ -4,7 +4,7 @@ use std::{future::ready, pin::pin, rc::Rc, time::Duration};
 
 use backup::{
     CreateOptions, FollowEvent, Guarantee, Origin, Progress, Repository, RestoreOptions, Retention, Source,
-    Window,
+    Times,
     mem::{MemCluster, MemObjects},
 };
 use futures::future::select;
@@ -102,7 +102,7 @@ async fn restore(
 ) -> backup::Result<()> {
     let retention = Retention { last_count: Some(1), ..Retention::default() };
     repository.prune(&repository.plan_pruning(retention, progress).await?).await?;
-    let Some(window) = Window::all(&repository.catalog(None).await?, &repository.segments().await?).pop()
+    let Some(window) = repository.timeline(&repository.catalog(None).await?, Times::All).await?.windows.pop()
     else {
         return Ok(());
     };

@@ -8,8 +8,8 @@ mod signature;
 mod upload;
 
 use std::{
-    collections::BTreeMap,
-    fs,
+    collections::{BTreeMap, BTreeSet},
+    fs, io,
     os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
 };
@@ -141,6 +141,14 @@ fn directory_of(location: &str) -> Option<&Path> {
     (!location.contains("://")).then(|| Path::new(location))
 }
 
+/// Returns whether the storage keeps one object back: an archived one, another user's, or one whose key in KMS is disabled.
+fn is_refusal(error: &object_store::Error) -> bool {
+    let mut causes = std::iter::successors(Some(error as &dyn std::error::Error), |error| (*error).source());
+    matches!(error, object_store::Error::PermissionDenied { .. })
+        || error.to_string().contains("<Code>KMS.")
+        || causes.any(|it| it.downcast_ref::<io::Error>().is_some_and(|it| it.kind() == io::ErrorKind::PermissionDenied))
+}
+
 fn shell_word(text: &str) -> String {
     let is_plain = text.chars().all(|letter| letter.is_alphanumeric() || "/:._-".contains(letter));
     if is_plain { text.to_owned() } else { shell_quoted(text) }
@@ -176,7 +184,21 @@ impl Objects for Storage {
     }
 
     async fn get(&self, name: &str) -> backup::Result<Option<Bytes>> {
-        self.found("read", name, async { self.store.get(&name.into()).await?.bytes().await }.await)
+        let read = async { self.store.get(&name.into()).await?.bytes().await }.await;
+        let is_refused = read.as_ref().is_err_and(is_refusal);
+        match self.found("read", name, read) {
+            Err(Error::Port(failure)) if is_refused => Err(Error::Refused(failure)),
+            read => read,
+        }
+    }
+
+    async fn folders(&self, folder: &str) -> backup::Result<BTreeSet<String>> {
+        let path = folder.into();
+        let listed = self.store.list_with_delimiter(Some(&path)).await;
+        let listed = listed.map_err(|error| self.failure("list", folder, &error))?;
+        // A server that ignores the delimiter returns the objects themselves.
+        let names = listed.common_prefixes.iter().chain(listed.objects.iter().map(|it| &it.location));
+        Ok(names.filter_map(|name| Some(name.prefix_match(&path)?.next()?.as_ref().to_owned())).collect())
     }
 
     async fn list(&self, folder: &str) -> backup::Result<BTreeMap<String, u64>> {
