@@ -99,8 +99,8 @@ impl<O: Objects> Repository<O> {
                 Some(cut) => cut,
                 None => self.linked_cut(stores, kind).await?,
             };
-            // A revocation may have come between the start of the command and the cut.
-            origin.roles.extend(stores.roles().await);
+            // A revocation or a keyspace may have come between the start of the command and the cut.
+            origin = stores.origin().await.unwrap_or(origin);
             self.put_json(id, CUT, &cut).await?;
             match upload.copy(&cut).await {
                 Ok(ranges) => break (cut, ranges),

@@ -27,7 +27,12 @@ mod restore;
 mod verify;
 
 pub use self::{
-    changes::{Segment, care::CheckedChanges, follow::FollowEvent, timeline::{Timeline, Times, Window}},
+    changes::{
+        Segment,
+        care::CheckedChanges,
+        follow::FollowEvent,
+        timeline::{Timeline, Times, Window},
+    },
     create::{CreateOptions, Created},
     cut::{
         Guarantee, check_whole,

@@ -1,6 +1,9 @@
 //! The ports: the storage of a repository, and the cluster that is read or written.
 
-use std::{collections::{BTreeMap, BTreeSet}, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use bytes::Bytes;
 use types::{
@@ -10,7 +13,7 @@ use types::{
     txn::Timestamp,
 };
 
-use crate::{CreateOptions, FollowEvent, Result};
+use crate::{CreateOptions, FollowEvent, Origin, Result};
 
 /// A directory or a bucket. A put is atomic, and durable when it returns.
 pub trait Objects {
@@ -25,7 +28,9 @@ pub trait Objects {
     /// Returns the last parts of the names of the folders in a folder, without a look into them.
     fn folders(&self, folder: &str) -> impl Future<Output = Result<BTreeSet<String>>> {
         async move {
-            let part_of = |name: &String| Some(name.strip_prefix(folder)?.strip_prefix('/')?.split_once('/')?.0.to_owned());
+            let part_of = |name: &String| {
+                Some(name.strip_prefix(folder)?.strip_prefix('/')?.split_once('/')?.0.to_owned())
+            };
             Ok(self.list(folder).await?.keys().filter_map(part_of).collect())
         }
     }
@@ -50,9 +55,10 @@ pub trait Stores {
         false
     }
 
-    /// Returns the present table of roles as [`crate::Origin`] has it, or the last one that it has learnt.
-    fn roles(&self) -> impl Future<Output = BTreeMap<String, String>> {
-        std::future::ready(BTreeMap::new())
+    /// Describes the cluster by one read of its settings, which has every change acknowledged before the call. If placement does
+    /// not answer, the newest known settings stand in. `None`: the port knows no settings.
+    fn origin(&self) -> impl Future<Output = Option<Origin>> {
+        std::future::ready(None)
     }
 
     /// Returns the keys of transactions in a range, if there can be some, with a new timestamp. No transaction that commits up to

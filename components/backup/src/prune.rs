@@ -104,8 +104,10 @@ impl<O: Objects> Repository<O> {
                 .iter()
                 .find(|(it, how)| it.state == State::Complete && *how != Disposition::Removed);
             // A backup with changes serves the times until the next one.
-            let served_until =
-                next.map(|(next, _)| next).filter(|_| entry.link().is_some() || entry.state == State::Unreadable).unwrap_or(&entry);
+            let served_until = next
+                .map(|(next, _)| next)
+                .filter(|_| entry.link().is_some() || entry.state == State::Unreadable)
+                .unwrap_or(&entry);
             let is_wanted =
                 sound.as_ref().is_some_and(|sound| retention.keeps(served_until, sound, newer_count));
             let disposition = retention.disposition(&entry, sound.as_ref(), is_wanted)?;
@@ -223,7 +225,9 @@ impl<O: Objects> Repository<O> {
                 listing.claims.iter().filter(|it| it.target().is_none() || !listing.complete.contains(&it.id))
             {
                 match self.claimed(*claim).await {
-                    Err(error) if error.is_unreadable() => pruned.unreadable = pruned.unreadable.max(Some(claim.id)),
+                    Err(error) if error.is_unreadable() => {
+                        pruned.unreadable = pruned.unreadable.max(Some(claim.id))
+                    }
                     read => read?.iter().flat_map(|manifest| manifest.chunks()).for_each(&mut keep),
                 }
             }

@@ -47,7 +47,12 @@ impl<O: Objects> Repository<O> {
     }
 
     /// Reads like [`Repository::verify`], and goes on behind an unreadable object.
-    pub async fn verify_readable(&self, ids: &[BackupId], range: &KeyRange, progress: &Progress) -> Result<Verified> {
+    pub async fn verify_readable(
+        &self,
+        ids: &[BackupId],
+        range: &KeyRange,
+        progress: &Progress,
+    ) -> Result<Verified> {
         let (mut verified, mut chunks) = (Verified::default(), BTreeMap::new());
         for id in ids {
             match self.manifest(*id).await {

@@ -46,9 +46,9 @@ pub use crate::core::{
     request::{
         AllocateIds, AllocateTimestamps, Answer, Call, CancelOperation, ChangeSettings, FinalizeUpgrade,
         FindRegion, GetAllStores, GetCluster, GetRestores, GetStore, LeaderAnswer, LeaderCall,
-        ListOperations, LocalAnswer, LocalCall, MoveSafePoints, PinRegions, PlacementRequest, RegisterStore,
-        Registered, Rehearse, RelayedChange, ReportWait, RetireLostStore, ScanRegions, Scattered,
-        SetStoreState, SplitRegions, Verdict, Verification, VerifyRegion,
+        ListOperations, LocalAnswer, LocalCall, MoveSafePoints, PinRegions, PlacementRequest, Records,
+        RegisterStore, Registered, Rehearse, RelayedChange, ReportWait, RetireLostStore, ScanRegions,
+        Scattered, SetStoreState, SplitRegions, Verdict, Verification, VerifyRegion,
     },
     scattering::Scattering,
 };

@@ -67,7 +67,7 @@ const RULES: &[(&str, &[&str], Rule)] = &[
     // The line of `Pin` stands for all reads of that pin, which would else rotate every change out of the trail.
     (
         BACKUP,
-        &["Look", "Confirm", "Release", "ReadPin", "GetRestores", "GetRoles", "ReportSaved"],
+        &["Look", "Confirm", "Release", "ReadPin", "GetRestores", "ReportSaved"],
         Rule::For(&[Operator]),
     ),
     ("/sheaf.changes.v1.Changes/", &["Watch"], USE),

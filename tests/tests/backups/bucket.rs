@@ -100,9 +100,7 @@ impl Bucket {
         }
         let (mut state, name) = (self.state(), head.uri.path().trim_start_matches("/vault/"));
         state.last_signature = head.headers["authorization"].to_str()?.to_owned();
-        if let Some((_, folder)) =
-            head.uri.query().and_then(|query| query.split_once("prefix="))
-        {
+        if let Some((_, folder)) = head.uri.query().and_then(|query| query.split_once("prefix=")) {
             let folder = &folder.replace("%2F", "/");
             let entry = |(name, bytes): (&String, &Bytes)| {
                 format!(

@@ -229,3 +229,23 @@ async fn a_continuous_backup_goes_on_when_another_cluster_takes_its_first_addres
     assert_eq!(other.client().await?.get("key").await?, Some("later".into()));
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_last_segment_has_the_name_of_a_keyspace_from_just_before_the_stop() -> Result<()> {
+    let options = || Options { stores: 1, keys: KeyMode::Keyspaces, ..Options::default() };
+    let (source, target) = (Cluster::start(options()).await?, Cluster::start(options()).await?);
+    let place = repository_of(&source);
+    for name in ["shop1", "shop2", "shop3"] {
+        let mut follower = spawn(&format!("backup follow {place}"), &cluster_variable(&source))?;
+        let mut lines = BufReader::new(follower.stdout.take().context("it is piped")?).lines();
+        while !timeout(TIMEOUT, lines.next_line()).await??.context("it has ended")?.contains("Saving changes")
+        {
+        }
+        source.sheaf(&format!("keyspace create {name} --yes"), 0).await?;
+        kill_process(pid_of(&follower)?, Signal::TERM)?;
+        end(follower, 0).await?;
+        let plan = target.sheaf(&format!("backup restore {place} --at latest --dry-run"), 0).await?;
+        ensure!(plan.output.contains(name), "{plan:?}");
+    }
+    Ok(())
+}

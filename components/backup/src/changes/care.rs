@@ -81,10 +81,14 @@ impl<O: Objects> Repository<O> {
         links.extend(entries.iter().filter_map(Entry::link));
         let mut hours = self.hours(None).await?;
         hours.retain(|it| {
-            !links.iter().any(|link| link.feed_id == it.feed_id && Hour::of(link.feed_id, link.after.ts) < *it)
+            !links
+                .iter()
+                .any(|link| link.feed_id == it.feed_id && Hour::of(link.feed_id, link.after.ts) < *it)
         });
         let mut segments = self.segments_in(hours).await?;
-        segments.retain(|it| *it < newest && !links.iter().any(|link| link.feed_id == it.feed_id && link.after <= it.to));
+        segments.retain(|it| {
+            *it < newest && !links.iter().any(|link| link.feed_id == it.feed_id && link.after <= it.to)
+        });
         self.delete_all(segments.iter().map(|it| it.name())).await?;
         Ok(segments.len() as u64)
     }

@@ -7,7 +7,7 @@ use types::feed::Position;
 
 use super::{Segment, listing::Hour, put_change, timeline::bases};
 use crate::{
-    Created, Error, Objects, Origin, Progress, Repository, Result, Source, Stores, Times,
+    Created, Error, Objects, Progress, Repository, Result, Source, Stores, Times,
     limits::{BASE_CHECK_INTERVAL, BASE_PAUSE, SEGMENT_BYTES, SEGMENT_TIME},
 };
 
@@ -128,8 +128,10 @@ impl<O: Objects> Repository<O> {
         [from, to]: [Position; 2],
         changes: &[u8],
     ) -> Result<()> {
-        let origin = Origin { roles: stores.roles().await, ..source.options().origin };
-        self.put_segment(Segment { feed_id: source.feed_id(), to, from, size_bytes: 0 }, origin, changes).await
+        // After the last change, so that the header has every name which the changes use.
+        let origin = stores.origin().await.unwrap_or_else(|| source.options().origin);
+        self.put_segment(Segment { feed_id: source.feed_id(), to, from, size_bytes: 0 }, origin, changes)
+            .await
     }
 
     /// Takes a backup whenever the segments lead from none to their end. It returns only errors.

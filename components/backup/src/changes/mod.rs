@@ -28,7 +28,9 @@ use types::{
 };
 
 use self::listing::Hour;
-use crate::{Entry, Error, Objects, Origin, Repository, Result, limits::SEGMENT_BYTES_MAX, repository::encoded};
+use crate::{
+    Entry, Error, Objects, Origin, Repository, Result, limits::SEGMENT_BYTES_MAX, repository::encoded,
+};
 
 /// The name of a segment. Those of one feed are ordered by their ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -58,6 +60,7 @@ pub(crate) struct Content {
     pub(crate) changes: Vec<Change>,
 }
 
+/// The cluster's settings, from one read after the segment's last change.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Header {
     /// The segment's own, so that a renamed one is noticed without a key too.
@@ -65,7 +68,7 @@ pub(crate) struct Header {
     pub(crate) cluster_id: String,
     /// As in a manifest. Keyspaces may be newer than the backup.
     pub(crate) keyspaces: BTreeMap<String, u32>,
-    /// As in a manifest, read after the segment's last change.
+    /// As in a manifest.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) roles: BTreeMap<String, String>,
 }

@@ -47,11 +47,19 @@ struct Fold {
 
 impl<O: Objects> Repository<O> {
     /// Finds the segments up to a time, and gives the manifest the keyspaces and roles at the end of the last one.
-    pub(crate) async fn plan_roll(&self, manifest: &mut Manifest, at: Timestamp, timeline: &Timeline) -> Result<Roll> {
+    pub(crate) async fn plan_roll(
+        &self,
+        manifest: &mut Manifest,
+        at: Timestamp,
+        timeline: &Timeline,
+    ) -> Result<Roll> {
         let is_covered = timeline.windows.iter().any(|it| it.id == manifest.id && it.contains(at));
         let (link, end) = (manifest.changes.filter(|_| is_covered), Position::end_of(at.previous()));
         let mut segments: Vec<_> = link.iter().flat_map(|link| link.chain(&timeline.segments)).collect();
-        let last = segments.iter().position(|it| it.to >= end).ok_or_else(|| Error::NotCovered(timeline.joined()))?;
+        let last = segments
+            .iter()
+            .position(|it| it.to >= end)
+            .ok_or_else(|| Error::NotCovered(timeline.joined()))?;
         segments.truncate(last + 1);
         let header = self.segment(segments[last]).await?.header;
         // Two clusters may have begun in an empty repository at the same moment.

@@ -46,7 +46,8 @@ impl<O: Objects> Repository<O> {
         let hours = if bases.is_empty() { Vec::new() } else { self.hours(None).await? };
         let read = async |bases: &[Base], times: Times| {
             let spans = Vec::from_iter(bases.iter().map(|(_, link)| link.hours(&hours, times)));
-            let wanted = hours.iter().filter(|hour| spans.iter().any(|span| span.binary_search(hour).is_ok()));
+            let wanted =
+                hours.iter().filter(|hour| spans.iter().any(|span| span.binary_search(hour).is_ok()));
             let segments = self.segments_in(wanted.copied()).await?;
             Result::Ok(Timeline { windows: self.windows(bases, &segments).await?, segments })
         };
@@ -56,13 +57,18 @@ impl<O: Objects> Repository<O> {
             Times::At(at) => bases.iter().rfind(|(_, link)| Timestamp::at(link.first_time()) <= at),
         };
         let short = read(newest.copied().as_slice(), times).await?;
-        let is_found = if let Times::At(at) = times { short.find(at).is_some() } else { !short.windows.is_empty() };
+        let is_found =
+            if let Times::At(at) = times { short.find(at).is_some() } else { !short.windows.is_empty() };
         // The command then needs an older backup, or fails and names all times.
         if is_found { Ok(short) } else { read(bases, Times::All).await }
     }
 
     /// Returns the times to which these segments roll each backup forward.
-    pub(super) fn windows(&self, bases: &[Base], segments: &[Segment]) -> impl Future<Output = Result<Vec<Window>>> {
+    pub(super) fn windows(
+        &self,
+        bases: &[Base],
+        segments: &[Segment],
+    ) -> impl Future<Output = Result<Vec<Window>>> {
         let of = |&(id, link): &Base| {
             let to = link.chain(segments).last()?.to.resolved_ts().next().time();
             Some(Window { id, from: link.first_time(), to }).filter(|it| it.from <= it.to)

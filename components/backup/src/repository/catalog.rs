@@ -63,8 +63,14 @@ impl<O: Objects> Repository<O> {
     }
 
     /// Describes a backup of a listing. `sizes` are those of the unmarked chunks.
-    pub(crate) async fn entry(&self, id: BackupId, listing: &Listing, sizes: &BTreeMap<String, u64>) -> Result<Entry> {
-        let entry = Entry { id, state: State::Unfinished, summary: None, restored_into: listing.restored_into(id) };
+    pub(crate) async fn entry(
+        &self,
+        id: BackupId,
+        listing: &Listing,
+        sizes: &BTreeMap<String, u64>,
+    ) -> Result<Entry> {
+        let entry =
+            Entry { id, state: State::Unfinished, summary: None, restored_into: listing.restored_into(id) };
         if !listing.complete.contains(&id) {
             return Ok(entry);
         }

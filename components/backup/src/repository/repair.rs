@@ -9,7 +9,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 
 use super::{chunk, manifest::Chunk};
-use crate::{BackupId, Objects, Repository, Result, Verified, error::{if_usable, unless_damaged}};
+use crate::{
+    BackupId, Objects, Repository, Result, Verified,
+    error::{if_usable, unless_damaged},
+};
 
 /// The end of a mark's name, behind the name of its chunk. Older binaries ignore such an object.
 const MARK: &str = ".corrupt";

@@ -311,7 +311,10 @@ impl Observed {
     fn follow(&self, followed: &Followed, segment_count: usize) {
         let end = followed.names("changes").len() + segment_count;
         let mut command = Box::pin(async {
-            Repository::open(self, None).await?.follow(&followed.cluster, followed, &Progress::default()).await
+            Repository::open(self, None)
+                .await?
+                .follow(&followed.cluster, followed, &Progress::default())
+                .await
         });
         assert!((0..10_000).any(|_| {
             assert!((&mut command).now_or_never().is_none());
@@ -366,7 +369,8 @@ fn an_unreadable_backup_keeps_its_chunks_and_stops_only_its_own_restore() {
     followed.follow(1, 2);
     let full = CreateOptions { is_full: true, ..options() };
     block_on(followed.repository().create(&followed.cluster, &full, &progress)).unwrap();
-    let ([old, new], chunks) = (<[_; 2]>::try_from(ids(&followed.objects)).unwrap(), followed.names("chunks"));
+    let ([old, new], chunks) =
+        (<[_; 2]>::try_from(ids(&followed.objects)).unwrap(), followed.names("chunks"));
     let observed = Observed { archived: format!("/{old}/"), ..Observed::of(&followed) };
     let repository = Repository::new(&observed);
     observed.follow(&followed, 5);
@@ -376,7 +380,10 @@ fn an_unreadable_backup_keeps_its_chunks_and_stops_only_its_own_restore() {
     let latest = block_on(repository.timeline(&entries, Times::Latest)).unwrap().latest().map(Timestamp::at);
     let restore = |options| block_on(repository.restore(&followed.cluster, options)).map(|it| it.manifest.id);
     assert_eq!(restore(RestoreOptions { at: latest, ..RestoreOptions::default() }).unwrap(), new);
-    assert!(matches!(restore(RestoreOptions { id: Some(old), ..RestoreOptions::default() }), Err(Error::Refused(_))));
+    assert!(matches!(
+        restore(RestoreOptions { id: Some(old), ..RestoreOptions::default() }),
+        Err(Error::Refused(_))
+    ));
     let verified = block_on(repository.verify_readable(&[old, new], &KeyRange::ALL, &progress)).unwrap();
     assert_eq!((verified.unreadable, verified.damage.len()), ([old].into(), 0));
 

@@ -1,8 +1,7 @@
 //! `sheaf backup create`.
 
 use backup::{
-    CreateOptions, Created, Damage, Error, Guarantee, Origin, Progress, Repository, Retention, State,
-    Verified,
+    CreateOptions, Created, Damage, Error, Guarantee, Progress, Repository, Retention, State, Verified,
 };
 use client::KeyRange;
 use proto::placement::{ChangeSettings, LastBackup};
@@ -15,10 +14,7 @@ use super::{
     stores::Cluster,
     watch,
 };
-use crate::{
-    Code, Endpoints, Failure, Moment, Result, cluster::keys_of, print_dry_run, print_error, print_line,
-    setting, units,
-};
+use crate::{Code, Endpoints, Failure, Moment, Result, print_dry_run, print_error, print_line, units};
 
 /// The least rate. Below it a page would take longer than its pin lives.
 const RATE_MIN: u64 = 64 << 10;
@@ -60,7 +56,7 @@ pub(super) async fn run(args: Args) -> Result<Code> {
         .hint("run `sheaf upgrade finalize`"));
     }
     let options = CreateOptions {
-        origin: origin(&cluster),
+        origin: cluster.known_origin(),
         now: WallTime(Moment::now().0),
         guarantee: if args.per_region { Guarantee::PerRegion } else { Guarantee::OneInstant },
         bytes_per_second: args.rate,
@@ -177,17 +173,6 @@ async fn count_corrupt(repository: &Repository<Storage>, cluster: &Cluster, plac
 /// Prints an error that does not affect the new backup. Another exit code would make the daily unit repeat the backup.
 fn warn(error: Error, hint: &str) {
     print_error(&Failure::from(error).hint(hint).to_string());
-}
-
-pub(super) fn origin(cluster: &Cluster) -> Origin {
-    let row = cluster.status.settings.clone().unwrap_or_default();
-    Origin {
-        cluster_id: row.cluster_id.to_string(),
-        keys: keys_of(&row),
-        keyspaces: super::keyspaces::names(&cluster.settings),
-        settings: setting::values(&row),
-        roles: super::roles::in_words(&cluster.settings.grants),
-    }
 }
 
 pub(super) fn summary(Created { manifest, is_resumed, uploaded_bytes }: &Created) -> String {

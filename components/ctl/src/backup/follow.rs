@@ -1,11 +1,8 @@
 //! `sheaf backup follow`.
 
-use std::{
-    cell::{Cell, RefCell},
-    time::Duration,
-};
+use std::{cell::Cell, time::Duration};
 
-use backup::{CreateOptions, Error, FollowEvent, Guarantee, Origin, Progress, Source};
+use backup::{CreateOptions, Error, FollowEvent, Guarantee, Progress, Source};
 use client::{Client, Cursor, Watch};
 use futures::{future::join, lock::Mutex};
 use proto::{admin::backup_client::BackupClient, vocabulary};
@@ -20,13 +17,12 @@ use types::{
 use super::{
     create::{self, parse_rate},
     feeds::{await_start, creation},
-    keyspaces,
     storage::{IfMissing, Place},
     stores::Cluster,
 };
 use crate::{
-    Code, Endpoints, Failure, Moment, Result, context::ANSWER_TIMEOUT, keyspace_args::settings_of,
-    print_dry_run, print_error, print_line, until::Until,
+    Code, Endpoints, Failure, Moment, Result, context::ANSWER_TIMEOUT, print_dry_run, print_error,
+    print_line, until::Until,
 };
 
 const FEED: &str = "backup";
@@ -34,7 +30,7 @@ const FEED: &str = "backup";
 /// The interval at which placement learns the lag. Each report changes the settings on every store.
 const REPORT_INTERVAL: Duration = Duration::from_secs(30);
 
-/// The interval at which the roles and the names of keyspaces are read again.
+/// The interval at which the settings are read again.
 const LOOK_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The time in which a command that stops saves the last changes. It outlasts a segment, and Docker waits for 10 s.
@@ -62,7 +58,6 @@ struct Followed<'a> {
     cluster: &'a Cluster,
     feed_id: Cell<u64>,
     rate: u64,
-    origin: RefCell<Origin>,
     /// The watch, with the position that it has reached.
     watch: Mutex<Option<(Option<Position>, Watch)>>,
     /// The newest saved timestamp. It counts only while the changes follow a backup.
@@ -77,10 +72,9 @@ pub(super) async fn run(args: Args) -> Result<Code> {
     let request = creation(&cluster.settings, FEED, &KeyRange::ALL)?;
     let repository =
         args.place.open(if args.dry_run { IfMissing::Pretend } else { IfMissing::Create }).await?;
-    let (origin, (feed_id, watch, saved_ts, has_base, stop_ts)) =
-        (RefCell::new(create::origin(&cluster)), Default::default());
+    let (feed_id, watch, saved_ts, has_base, stop_ts) = Default::default();
     let followed =
-        Followed { cluster: &cluster, feed_id, rate: args.rate, origin, watch, saved_ts, has_base, stop_ts };
+        Followed { cluster: &cluster, feed_id, rate: args.rate, watch, saved_ts, has_base, stop_ts };
     repository.check_owner(&followed.options().origin.cluster_id).await?;
     if args.dry_run {
         print_dry_run(&format!(
@@ -142,13 +136,8 @@ impl Followed<'_> {
                 // Over the years every store may be replaced.
                 drop(backup::Stores::find(self.cluster).await);
             }
-            // When the cluster is lost, the last segment gets the roles that are known by then.
-            drop(backup::Stores::roles(self.cluster).await);
-            if self.cluster.settings.key_mode == KeyMode::Keyspaces
-                && let Ok(status) = context.status().await
-            {
-                self.origin.borrow_mut().keyspaces.extend(keyspaces::names(&settings_of(&status)));
-            }
+            // When the cluster is lost, the last segment gets the settings that are known by then.
+            drop(self.cluster.fresh_settings().await);
             sleep(LOOK_INTERVAL).await;
         }
     }
@@ -203,7 +192,7 @@ impl Source for Followed<'_> {
     }
 
     fn options(&self) -> CreateOptions {
-        let (origin, now) = (self.origin.borrow().clone(), WallTime(Moment::now().0));
+        let (origin, now) = (self.cluster.known_origin(), WallTime(Moment::now().0));
         CreateOptions {
             origin,
             now,

@@ -112,7 +112,8 @@ pub(super) async fn verify(Args { place, id, output }: Args) -> Result<Code> {
         let is_asked = |own: &BackupId| id.is_none_or(|id| id == *own);
         let mut ids: Vec<_> = listing.complete.into_iter().filter(is_asked).collect();
         let unfinished: Vec<_> = listing.unfinished.into_iter().filter(is_asked).collect();
-        let verified = watch(&progress, repository.verify_readable(&ids, &KeyRange::ALL, &progress)).await??;
+        let verified =
+            watch(&progress, repository.verify_readable(&ids, &KeyRange::ALL, &progress)).await??;
         ids.retain(|id| !verified.pruned.contains(id));
         if ids.is_empty() {
             return Err(place.no_backup(id));
@@ -154,7 +155,9 @@ fn verdict(
     let (backups, chunks) =
         (units::counted(ids.len() as u64, "backup"), units::counted(*chunk_count, "chunk"));
     let head = match damage.len() {
-        0 if !unread.is_empty() => format!("Intact: {} of {backups}. Some objects are UNREADABLE.", sound.len()),
+        0 if !unread.is_empty() => {
+            format!("Intact: {} of {backups}. Some objects are UNREADABLE.", sound.len())
+        }
         0 => format!("Intact: {backups} with {chunks}, {}.", units::size(*stored_bytes)),
         count if verified.damage.is_empty() => format!(
             "CORRUPT: {} of changes. The backups themselves are intact.",
@@ -210,7 +213,8 @@ fn is_sound(verified: &Verified, id: BackupId) -> bool {
 
 /// Names what a check could not read.
 pub(super) fn unread_lines(verified: &Verified, segment_count: u64) -> Vec<String> {
-    let backups = verified.unreadable.iter().map(|id| format!("Backup {id} needs an object that cannot be read."));
+    let backups =
+        verified.unreadable.iter().map(|id| format!("Backup {id} needs an object that cannot be read."));
     let cause = verified.refusal.iter().map(|error| format!("The first such error: {error}"));
     let segments = (segment_count > 0)
         .then(|| format!("{} of changes cannot be read.", units::counted(segment_count, "segment")));

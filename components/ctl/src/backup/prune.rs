@@ -138,8 +138,12 @@ fn report(place: &Place, pruning: &Pruning, pruned: Pruned) -> Code {
         ));
         code = Code::Attention;
     }
-    for Entry { id, .. } in pruning.with_disposition(Disposition::Kept).filter(|it| it.state == State::Unreadable) {
-        print_line(&format!("Backup {id} is unreadable, so all changes stay, and all chunks that it may reference."));
+    for Entry { id, .. } in
+        pruning.with_disposition(Disposition::Kept).filter(|it| it.state == State::Unreadable)
+    {
+        print_line(&format!(
+            "Backup {id} is unreadable, so all changes stay, and all chunks that it may reference."
+        ));
     }
     let Some(id) = waits_for else { return code };
     print_line(&format!(

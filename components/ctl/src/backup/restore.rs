@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use backup::{
-    BackupId, Error, Facts, Manifest, Progress, Repository, RestoreOptions, Restored, Stores, Tally, Timeline, Times,
+    BackupId, Error, Facts, Manifest, Progress, Repository, RestoreOptions, Restored, Stores, Tally,
+    Timeline, Times,
 };
 use tokio::time::timeout;
 use types::{Feature, KeyMode, KeyRange, Keyspace, RestoreStage, WallTime, memcomparable, txn::Timestamp};
@@ -71,7 +72,9 @@ pub(super) async fn run(args: Args) -> Result<Code> {
     if args.keyspace.is_named() {
         // The range depends on the backup's names, and an open restore determines the backup.
         let open = cluster.restores().await?.open.map(|open| open.range);
-        let whole = Box::pin(prepare(&args, &repository, &cluster, open.unwrap_or_default(), at, timeline.clone())).await?;
+        let whole =
+            Box::pin(prepare(&args, &repository, &cluster, open.unwrap_or_default(), at, timeline.clone()))
+                .await?;
         range = Box::pin(keyspaces::stored_range(&args.keyspace, &range, &cluster, &whole)).await?;
     } else if cluster.settings.key_mode != KeyMode::Raw {
         form = check_full_form(&cluster.settings, &range);

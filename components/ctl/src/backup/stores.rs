@@ -3,21 +3,20 @@
 use std::{
     cell::{Cell, RefCell},
     collections::BTreeMap,
-    future::ready,
     hash::{BuildHasher, RandomState},
     time::{Duration, Instant},
 };
 
-use backup::{Error, Reader, Stores, Target};
+use backup::{Error, Origin, Reader, Stores, Target};
 use client::{Bytes, KeyRange, Loader, Pair};
-use futures::{StreamExt, future::join_all, stream::FuturesUnordered};
+use futures::future::{join_all, select_ok};
 use proto::{
     admin::{
-        self, ClusterStatusResponse, CutRequest, FenceRequest, GetRolesRequest, ListRegionsRequest,
+        self, ClusterStatusResponse, CutRequest, FenceRequest, ListRegionsRequest,
         backup_client::BackupClient,
     },
     pdpb::{RequestHeader, SplitAndScatterRegionsRequest, pd_client::PdClient},
-    placement::{ChangeSettings, GetRestores, Grant},
+    placement::{ChangeSettings, GetRestores, SettingsRow},
 };
 use tokio::{
     sync::OnceCell,
@@ -31,8 +30,12 @@ use types::{
 
 use super::records::{Records, key_text};
 use crate::{
-    Code, Context, Endpoints, Failure, Result, cluster::store_lines, context::Channel, print_error,
+    Code, Context, Endpoints, Failure, Result,
+    cluster::{keys_of, store_lines},
+    context::Channel,
+    print_error,
     request::patiently,
+    setting,
 };
 
 /// The longest silence of a store. It is longer than a split with its scatter; the procedures wait less for all else.
@@ -48,8 +51,13 @@ const RECORD_PAUSE: Duration = Duration::from_secs(1);
 /// The longest wait for a store's answer about restores. It outlasts an election.
 const RESTORES_TIMEOUT: Duration = Duration::from_secs(8);
 
-/// The longest wait for the stores' tables of roles. It delays a segment of changes when most stores are silent.
-const ROLES_TIMEOUT: Duration = Duration::from_secs(1);
+/// The longest wait for placement's settings, which outlasts an election, and then for those that the stores remember. They delay
+/// the last segment of changes when the cluster is gone.
+const SETTINGS_TIMEOUT: Duration = Duration::from_secs(5);
+const MEMORY_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The time after which the next store is asked for the settings too. One that hangs must delay little.
+const SETTINGS_STAGGER: Duration = Duration::from_millis(200);
 
 /// A cluster, with its state at the beginning of the command.
 pub(crate) struct Cluster {
@@ -60,8 +68,8 @@ pub(crate) struct Cluster {
     stores: RefCell<BTreeMap<StoreId, Context>>,
     /// As last found: an upgrade may end during the command.
     version: Cell<ClusterVersion>,
-    /// The newest table of roles that a store has shown, with its revision.
-    roles: RefCell<(u64, BTreeMap<String, String>)>,
+    /// The newest settings that a store has shown.
+    newest: RefCell<SettingsRow>,
     loader: OnceCell<Loader>,
     /// The loader of a restore's owner. A command is one owner at most.
     writer: OnceCell<Loader>,
@@ -97,7 +105,7 @@ impl Cluster {
             given,
             stores: RefCell::default(),
             version: Cell::default(),
-            roles: RefCell::default(),
+            newest: RefCell::default(),
             writer: OnceCell::new(),
             loader: OnceCell::new(),
             locks_ended: OnceCell::new(),
@@ -137,6 +145,11 @@ impl Cluster {
         super::failure::of(error, self.settings.key_mode)
     }
 
+    /// Describes the cluster by the newest known settings.
+    pub(super) fn known_origin(&self) -> Origin {
+        origin_of(&self.newest.borrow())
+    }
+
     /// Returns the way to any store, for the given ones may die during a long command.
     pub(super) fn any(&self) -> Context {
         self.stores.borrow().values().fold(self.given.clone(), Context::or)
@@ -154,15 +167,41 @@ impl Cluster {
         self.stores.replace(stores);
         let version = ClusterVersion::of_field(status.settings.as_ref().map_or(0, |row| row.cluster_version));
         self.version.update(|known| known.max(version));
-        status.settings.iter().for_each(|row| self.note_roles(row.revision, &row.grants));
+        status.settings.iter().for_each(|row| self.note_settings(row));
         Ok(())
     }
 
-    fn note_roles(&self, revision: u64, grants: &[Grant]) {
-        if revision > self.roles.borrow().0 {
-            let grants = grants.iter().cloned().map(Grant::into).collect();
-            self.roles.replace((revision, super::roles::in_words(&grants)));
+    fn note_settings(&self, row: &SettingsRow) {
+        if row.cluster_id == self.settings.cluster_id.0 && row.revision >= self.newest.borrow().revision {
+            self.newest.replace(row.clone());
         }
+    }
+
+    /// Returns the settings through placement's log, unless placement is silent or has an older binary.
+    pub(super) async fn fresh_settings(&self) -> Option<SettingsRow> {
+        let stores = self.each();
+        let question = async |channel| BackupClient::new(channel).get_restores(GetRestores {}).await;
+        let calls = stores.iter().zip(0..).map(|(store, number)| {
+            Box::pin(async move {
+                sleep(SETTINGS_STAGGER * number).await;
+                store.call(SETTINGS_TIMEOUT, "ask for the settings", question).await
+            })
+        });
+        let row = timeout(SETTINGS_TIMEOUT, select_ok(calls)).await.ok()?.ok()?.0.settings?;
+        self.newest.replace(row.clone());
+        Some(row)
+    }
+
+    /// Returns the settings that the stores remember.
+    async fn remembered_settings(&self, time: Duration) -> Vec<SettingsRow> {
+        let answers = join_all(self.each().iter().map(|store| timeout(time, store.status()))).await;
+        let rows = answers.into_iter().flatten().flatten().filter_map(|status| status.settings);
+        rows.filter(|row| row.cluster_id == self.settings.cluster_id.0).collect()
+    }
+
+    /// Returns a way to each store, and the given one.
+    fn each(&self) -> Vec<Context> {
+        [self.given.clone()].into_iter().chain(self.stores.borrow().values().cloned()).collect()
     }
 
     async fn call<W, T: TryFrom<W, Error: std::error::Error + Send + Sync + 'static>>(
@@ -235,12 +274,10 @@ impl Cluster {
 
     /// Returns the newest record of restores that a store has heard of.
     async fn remembered_restores(&self) -> backup::Result<Restores> {
-        let stores: Vec<_> = self.stores.borrow().values().cloned().chain([self.given.clone()]).collect();
-        let answers = join_all(stores.iter().map(|store| timeout(RESTORES_TIMEOUT, store.status()))).await;
-        let known = answers.into_iter().flatten().flatten().map(|status| Records::of(&status).0);
         let newest =
-            known.filter(|it| it.cluster_id == self.settings.cluster_id).max_by_key(|it| it.revision);
+            self.remembered_settings(RESTORES_TIMEOUT).await.into_iter().max_by_key(|row| row.revision);
         newest
+            .and_then(|row| ClusterSettings::try_from(row).ok())
             .map(|settings| settings.restores())
             .ok_or_else(|| Error::port(Failure::new(Code::Unreachable, "no store answers")))
     }
@@ -302,19 +339,15 @@ impl Stores for Cluster {
         self.lacks_placement.get()
     }
 
-    /// Asks a majority, because a store that is cut off has an old table, and one that hangs must delay nothing.
-    async fn roles(&self) -> BTreeMap<String, String> {
-        let stores: Vec<_> = self.stores.borrow().values().cloned().collect();
-        let question = async |channel| BackupClient::new(channel).get_roles(GetRolesRequest {}).await;
-        let calls: FuturesUnordered<_> = stores
-            .iter()
-            .map(|store| Box::pin(store.call(ROLES_TIMEOUT, "ask for the roles", question)))
-            .collect();
-        let answers = calls.take_until(sleep(ROLES_TIMEOUT)).filter_map(|answer| ready(answer.ok()));
-        for roles in answers.take(stores.len() / 2 + 1).collect::<Vec<_>>().await {
-            self.note_roles(roles.revision, &roles.grants);
+    async fn origin(&self) -> Option<Origin> {
+        if let Some(row) = Box::pin(self.fresh_settings()).await {
+            return Some(origin_of(&row));
         }
-        self.roles.borrow().1.clone()
+        Box::pin(self.remembered_settings(MEMORY_TIMEOUT))
+            .await
+            .iter()
+            .for_each(|row| self.note_settings(row));
+        Some(self.known_origin())
     }
 
     async fn settle(&self, range: &KeyRange) -> backup::Result<Option<(KeyRange, Timestamp)>> {
@@ -497,6 +530,17 @@ impl Target for Cluster {
             write("delete the keys", async || delete.run().await).await?;
         }
         Ok(())
+    }
+}
+
+fn origin_of(row: &SettingsRow) -> Origin {
+    let settings = ClusterSettings::try_from(row.clone()).unwrap_or_default();
+    Origin {
+        cluster_id: row.cluster_id.to_string(),
+        keys: keys_of(row),
+        keyspaces: super::keyspaces::names(&settings),
+        settings: setting::values(row),
+        roles: super::roles::in_words(&settings.grants),
     }
 }
 

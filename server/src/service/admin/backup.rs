@@ -93,13 +93,6 @@ impl backup_server::Backup for Backup {
         Ok(Response::new((*restores).into()))
     }
 
-    async fn get_roles(&self, _: Request<admin::GetRolesRequest>) -> Reply<admin::Roles> {
-        self.0.started()?;
-        let settings = self.0.access.settings.borrow();
-        let grants = settings.grants.clone().into_iter().map(Into::into).collect();
-        Ok(Response::new(admin::Roles { revision: settings.revision, grants }))
-    }
-
     async fn report_saved(&self, request: Request<vocabulary::Feed>) -> Reply<wire::ChangeSettingsResponse> {
         let vocabulary::Feed { id, saved_ts, .. } = request.into_inner();
         let report = ChangeSettings::of_saved(Feed { id, saved_ts: Timestamp(saved_ts), ..Feed::default() });

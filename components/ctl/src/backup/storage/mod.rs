@@ -146,7 +146,9 @@ fn is_refusal(error: &object_store::Error) -> bool {
     let mut causes = std::iter::successors(Some(error as &dyn std::error::Error), |error| (*error).source());
     matches!(error, object_store::Error::PermissionDenied { .. })
         || error.to_string().contains("<Code>KMS.")
-        || causes.any(|it| it.downcast_ref::<io::Error>().is_some_and(|it| it.kind() == io::ErrorKind::PermissionDenied))
+        || causes.any(|it| {
+            it.downcast_ref::<io::Error>().is_some_and(|it| it.kind() == io::ErrorKind::PermissionDenied)
+        })
 }
 
 fn shell_word(text: &str) -> String {

@@ -8,8 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use types::{
     Balancing, ClusterSettings, ClusterVersion, Epoch, KeyRange, Keyspace, LastBackup, OpenRestore, PinKind,
-    PinTime, Region, RegionId, RegionRoute, Restores, Rights, StoreId, StoreRecord, StoreState, StoreStatus,
-    WallTime,
+    PinTime, Region, RegionId, RegionRoute, Rights, StoreId, StoreRecord, StoreState, StoreStatus, WallTime,
     feed::{Feed, FeedsChange},
     txn::{self, SafePoints},
 };
@@ -134,7 +133,7 @@ calls! {
         SetStoreState(SetStoreState) => (),
         RetireLostStore(RetireLostStore) => (),
         ChangeSettings(ChangeSettings) => (),
-        GetRestores(GetRestores) => Box<Restores>,
+        GetRestores(GetRestores) => Box<Records>,
         FinalizeUpgrade(FinalizeUpgrade) => (),
         Rehearse(Rehearse) => (),
         CancelOperation(CancelOperation) => (),
@@ -268,9 +267,25 @@ pub struct GetAllStores {
     pub has_removed: bool,
 }
 
-/// A request for the record of restores. It passes through the log, so a deposed leader cannot answer it.
+/// A request for the record of restores, and the settings. It passes through the log, so a deposed leader cannot answer it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct GetRestores {}
+
+/// The record of restores as in [`types::Restores`], and the settings of the same moment.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Records {
+    pub open: Option<OpenRestore>,
+    pub revision: u64,
+    /// `None` from a leader below version 5.
+    pub settings: Option<ClusterSettings>,
+}
+
+impl From<ClusterSettings> for Records {
+    fn from(settings: ClusterSettings) -> Records {
+        let types::Restores { open, revision } = settings.restores();
+        Records { open, revision, settings: Some(settings) }
+    }
+}
 
 impl GetAllStores {
     pub(crate) fn includes(self, record: &StoreRecord) -> bool {
@@ -351,7 +366,7 @@ pub struct ChangeSettings {
     pub begun_restore: Option<Box<OpenRestore>>,
     /// Placement ignores it unless this restore is open.
     pub ended_restore: Option<Box<OpenRestore>>,
-    /// With this, `begun_restore` replaces the open restore by [`Restores::compare_and_set`].
+    /// With this, `begun_restore` replaces the open restore by [`types::Restores::compare_and_set`].
     pub seen_restore_revision: Option<u64>,
     pub new_keyspace: Option<Keyspace>,
     pub feeds: Option<Box<FeedsChange>>,

@@ -18,7 +18,7 @@ use super::api::{
     protocol::{Arrival, Message, OrphanPeer, ReportAnswer, Request, Response, StoreReport, Traffic},
     request::{
         AllocateIds, AllocateTimestamps, CancelOperation, ChangeSettings, FinalizeUpgrade, GetAllStores,
-        GetRestores, GetStore, LeaderAnswer, LeaderCall, ListOperations, MoveSafePoints, PinRegions,
+        GetRestores, GetStore, LeaderAnswer, LeaderCall, ListOperations, MoveSafePoints, PinRegions, Records,
         RegisterStore, Registered, ReportWait, RetireLostStore, RouteAnswer, ScanPage, Scattered,
         SetStoreState, SplitRegions, Verification, VerifyRegion,
     },
@@ -32,6 +32,7 @@ proto::messages! {
     ScanPage => wire::ScanRegions { range, limit }
     GetAllStores => wire::GetAllStores { has_removed }
     GetRestores => wire::GetRestores {}
+    Records => wire::Restores { open, revision, settings }
     GetStore => wire::GetStore { store_id }
     RegisterStore => wire::RegisterStore { record as store }
     Registered => wire::RegisterStoreResponse { store_id if is_set, settings, stores if have_ids }

@@ -402,7 +402,7 @@ pub(super) fn responses() -> Vec<Response> {
         }),
         LeaderAnswer::SetStoreState(()),
         LeaderAnswer::ChangeSettings(()),
-        LeaderAnswer::GetRestores(Box::new(settings().restores())),
+        LeaderAnswer::GetRestores(Box::new(settings().into())),
         LeaderAnswer::Rehearse(()),
         LeaderAnswer::CancelOperation(()),
         LeaderAnswer::RetireLostStore(()),

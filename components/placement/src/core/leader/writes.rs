@@ -67,7 +67,7 @@ impl Serving {
             }
             LeaderCall::GetRestores(_) => {
                 txn.add(Row::Settings(self.cluster.settings.clone()));
-                LeaderAnswer::GetRestores(Box::new(self.cluster.settings.restores()))
+                LeaderAnswer::GetRestores(Box::new(self.cluster.settings.clone().into()))
             }
             LeaderCall::MoveSafePoints(call) => LeaderAnswer::MoveSafePoints(
                 self.cluster.draft_safe_points(call, &self.timestamps.tso, txn)?,
