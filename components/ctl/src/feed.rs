@@ -154,8 +154,7 @@ async fn list(context: &Context) -> Result<Answer> {
     let lines = settings.feeds.list.iter().map(|feed| {
         let [from, to] =
             [&feed.range.start_key, &feed.range.end_key].map(|key| key_text(key, settings.key_mode));
-        let (created, saved) =
-            (Moment(feed.id), (!feed.saved_ts.is_zero()).then(|| Moment(feed.saved_ts.time().0)));
+        let (created, saved) = (Moment(feed.id), crate::backup::feeds::backed_up_to(feed));
         (
             json!({ "name": feed.name, "from": from, "to": to, "created": created, "backed_up_to": saved }),
             [

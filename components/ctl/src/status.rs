@@ -74,6 +74,7 @@ pub(crate) async fn answer(context: &Context, status: &ClusterStatusResponse) ->
         "placement_leader": status.placement_leader_store_id,
         "regions": region_counts(status),
         "last_backup": last_backup,
+        "backed_up_to": records.backed_up_to(),
         "restore": restore,
         "problems": problems,
         "stores": stores,
@@ -96,7 +97,8 @@ pub(crate) async fn answer(context: &Context, status: &ClusterStatusResponse) ->
         .cloned()
         .chain(status.vitals.iter().filter_map(check::missing_witnesses))
         .map(|warning| format!("warning: {warning}"))
-        .chain([totals, records.last_backup()]);
+        .chain([totals, records.last_backup()])
+        .chain(records.continuous_backup());
     Answer::new("sheaf.status/v1", data, summary)
         .table("stores", store_table(&stores))
         .dated(status)

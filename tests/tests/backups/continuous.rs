@@ -249,3 +249,28 @@ async fn the_last_segment_has_the_name_of_a_keyspace_from_just_before_the_stop()
     }
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_stop_and_the_status_tell_whether_a_time_can_be_restored() -> Result<()> {
+    let cluster = filled(1).await?;
+    let place = repository_of(&cluster);
+    let said = cluster.sheaf(&format!("backup follow {place} --rate 64KiB --exit-after 3s"), 6).await?.error;
+    ensure!(said.contains("NO time can be restored"), "{said}");
+    ensure!(cluster.json("feed list", 0).await?["feeds"][0]["backed_up_to"].is_null());
+    ensure!(cluster.json("status", 0).await?["backed_up_to"].is_null());
+
+    let follower = spawn(&format!("backup follow {place}"), &cluster_variable(&cluster))?;
+    eventually("the status to know the backup", TIMEOUT, async || {
+        let status = cluster.json("status", 0).await?;
+        ensure!(status["last_backup"]["id"].is_string() && status["backed_up_to"].is_string(), "{status}");
+        Ok(())
+    })
+    .await?;
+    let time = cluster.json("status", 0).await?["backed_up_to"].as_str().context("a time")?.to_owned();
+    cluster.sheaf(&format!("backup restore {place} --at {time} --replace --dry-run"), 0).await?;
+
+    // The command would notice this only at its next look.
+    fs::remove_file(chunks(&place).pop().context("it has chunks")?)?;
+    kill_process(pid_of(&follower)?, Signal::TERM)?;
+    end(follower, 6).await.map(drop)
+}

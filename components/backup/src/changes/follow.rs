@@ -3,9 +3,9 @@
 use std::{convert::Infallible, ops::ControlFlow, pin::pin, time::Duration};
 
 use futures::future::{Either, select};
-use types::feed::Position;
+use types::{WallTime, feed::Position};
 
-use super::{Segment, listing::Hour, put_change, timeline::bases};
+use super::{Link, Segment, listing::Hour, put_change, timeline::bases};
 use crate::{
     Created, Error, Objects, Progress, Repository, Result, Source, Stores, Times,
     limits::{BASE_CHECK_INTERVAL, BASE_PAUSE, SEGMENT_BYTES, SEGMENT_TIME},
@@ -15,8 +15,8 @@ use crate::{
 pub enum FollowEvent {
     /// The repository has all changes up to here.
     Saved(Position),
-    /// It has a backup that these changes follow: a new one, or one that was there.
-    Based(Option<Box<Created>>),
+    /// It has a backup that these changes follow: a new one, or one that was there. It serves the times from `from` on.
+    Based { created: Option<Box<Created>>, from: WallTime },
     /// It has lost that backup, or changes behind it. A new backup is taken.
     BaseLost,
     /// The backup, or the look for one, will be repeated.
@@ -137,9 +137,9 @@ impl<O: Objects> Repository<O> {
     /// Takes a backup whenever the segments lead from none to their end. It returns only errors.
     async fn keep_base(&self, stores: &impl Stores, source: &impl Source, progress: &Progress) -> Result<()> {
         loop {
-            source.on_event(FollowEvent::Based(self.ensure_base(stores, source, progress).await?));
+            source.on_event(self.ensure_base(stores, source, progress).await?);
             stores.sleep(BASE_CHECK_INTERVAL).await;
-            while self.has_base(stores, source).await {
+            while self.find_base(stores, source).await.is_some() {
                 stores.sleep(BASE_CHECK_INTERVAL).await;
             }
             source.on_event(FollowEvent::BaseLost);
@@ -147,7 +147,7 @@ impl<O: Objects> Repository<O> {
     }
 
     /// Looks until it has an answer. Its failures must not end the saving.
-    async fn has_base(&self, stores: &impl Stores, source: &impl Source) -> bool {
+    async fn find_base(&self, stores: &impl Stores, source: &impl Source) -> Option<Link> {
         loop {
             match self.look_for_base(source.feed_id()).await {
                 Ok(found) => return found,
@@ -158,7 +158,7 @@ impl<O: Objects> Repository<O> {
     }
 
     /// Tries only the newest backup of the feed: the way from an older one leads through the same segments.
-    async fn look_for_base(&self, feed_id: u64) -> Result<bool> {
+    async fn look_for_base(&self, feed_id: u64) -> Result<Option<Link>> {
         let (listing, sizes) = (self.list().await?, self.unmarked_chunks().await?);
         for &id in listing.complete.iter().rev() {
             let base = bases(&[self.entry(id, &listing, &sizes).await?]).pop();
@@ -166,9 +166,9 @@ impl<O: Objects> Repository<O> {
             let hours = self.hours(Some(feed_id)).await?;
             let segments = self.segments_in(link.hours(&hours, Times::Latest).iter().copied()).await?;
             let reached = link.chain(&segments).last().map_or(link.after, |last| last.to);
-            return Ok(segments.last().is_none_or(|last| last.to <= reached));
+            return Ok(segments.last().is_none_or(|last| last.to <= reached).then_some(link));
         }
-        Ok(false)
+        Ok(None)
     }
 
     async fn ensure_base(
@@ -176,9 +176,12 @@ impl<O: Objects> Repository<O> {
         stores: &impl Stores,
         source: &impl Source,
         progress: &Progress,
-    ) -> Result<Option<Box<Created>>> {
+    ) -> Result<FollowEvent> {
         let (mut created, mut is_repeated) = (None, false);
-        while !self.has_base(stores, source).await {
+        loop {
+            if let Some(link) = self.find_base(stores, source).await {
+                return Ok(FollowEvent::Based { created, from: link.first_time() });
+            }
             // A resumed backup may have a cut from before the segments.
             if std::mem::replace(&mut is_repeated, true) {
                 stores.sleep(BASE_PAUSE).await;
@@ -189,6 +192,5 @@ impl<O: Objects> Repository<O> {
                 Err(error) => source.on_event(FollowEvent::BaseFailed(error)),
             }
         }
-        Ok(created)
     }
 }

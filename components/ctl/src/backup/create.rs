@@ -1,7 +1,8 @@
 //! `sheaf backup create`.
 
 use backup::{
-    CreateOptions, Created, Damage, Error, Guarantee, Progress, Repository, Retention, State, Verified,
+    BackupId, CreateOptions, Created, Damage, Entry, Error, Guarantee, Progress, Repository, Retention,
+    State, Verified,
 };
 use client::KeyRange;
 use proto::placement::{ChangeSettings, LastBackup};
@@ -85,7 +86,7 @@ pub(super) async fn run(args: Args) -> Result<Code> {
     let unread = format!("To verify it: {} --id {}", args.place.command("verify"), created.manifest.id);
     print_line(if args.verify { "It was verified, and is intact." } else { &unread });
     let corrupt_count = count_corrupt(&repository, &cluster, &args.place).await?;
-    Ok(record(&cluster, &created, corrupt_count).await)
+    Ok(record(&cluster, created.manifest.id, created.manifest.taken_at_millis, corrupt_count).await)
 }
 
 /// Makes a backup, and a full one in its place if it has inherited a corrupt chunk.
@@ -154,7 +155,7 @@ async fn repair(repository: &Repository<Storage>, verified: &Verified) -> Result
 /// Returns the number of backups that are known to be corrupt, and warns of them.
 async fn count_corrupt(repository: &Repository<Storage>, cluster: &Cluster, place: &Place) -> Result<u64> {
     let count = match watch(&Progress::default(), repository.catalog(None)).await? {
-        Ok(entries) => entries.iter().filter(|entry| entry.state == State::Damaged).count() as u64,
+        Ok(entries) => corrupt_among(&entries),
         Err(error) => {
             warn(error, "the backup is complete, but the older ones were not checked");
             return Ok(cluster.settings.last_backup.as_ref().map_or(0, |last| last.corrupt_count));
@@ -168,6 +169,10 @@ async fn count_corrupt(repository: &Repository<Storage>, cluster: &Cluster, plac
         ));
     }
     Ok(count)
+}
+
+pub(super) fn corrupt_among(entries: &[Entry]) -> u64 {
+    entries.iter().filter(|entry| entry.state == State::Damaged).count() as u64
 }
 
 /// Prints an error that does not affect the new backup. Another exit code would make the daily unit repeat the backup.
@@ -195,7 +200,12 @@ pub(super) fn summary(Created { manifest, is_resumed, uploaded_bytes }: &Created
 }
 
 /// Tells placement of the backup, which is complete whatever happens here.
-async fn record(cluster: &Cluster, Created { manifest, .. }: &Created, corrupt_count: u64) -> Code {
+pub(super) async fn record(
+    cluster: &Cluster,
+    id: BackupId,
+    taken_at_millis: u64,
+    corrupt_count: u64,
+) -> Code {
     if !cluster.settings.cluster_version.has(Feature::BackupRecords) {
         print_error("`sheaf status` shows backups only after `sheaf upgrade finalize`.");
         return Code::Done;
@@ -205,11 +215,7 @@ async fn record(cluster: &Cluster, Created { manifest, .. }: &Created, corrupt_c
     }
     let corrupt_count =
         if cluster.settings.cluster_version.has(Feature::CorruptBackups) { corrupt_count } else { 0 };
-    let last_backup = Some(LastBackup {
-        id: manifest.id.to_string(),
-        taken_at_millis: manifest.taken_at_millis,
-        corrupt_count,
-    });
+    let last_backup = Some(LastBackup { id: id.to_string(), taken_at_millis, corrupt_count });
     let change = ChangeSettings { last_backup, ..ChangeSettings::default() };
     cluster.change("record the backup in the cluster", change).await.map_or_else(
         |failure| {

@@ -1,4 +1,4 @@
-//! The creation of a feed, for `feed create` and `backup follow`.
+//! The creation of a feed, and how far it is backed up, for `feed`, `status` and `backup follow`.
 
 use client::{Client, Cursor, WatchError};
 use proto::placement::ChangeSettings;
@@ -6,9 +6,10 @@ use types::{
     ClusterSettings, Feature, KeyMode, KeyRange, WallTime,
     feed::{Feed, FeedsChange},
     memcomparable::decode_range,
+    txn::Timestamp,
 };
 
-use crate::{Code, Failure, Result};
+use crate::{Code, Failure, Moment, Result};
 
 /// Returns the request that creates a feed of stored keys, unless it would be refused.
 pub(crate) fn creation(settings: &ClusterSettings, name: &str, range: &KeyRange) -> Result<ChangeSettings> {
@@ -33,4 +34,15 @@ pub(crate) async fn await_start(
         decode_range(&mut range);
     }
     Ok(client.watch(range, None).in_feed(name).next().await?.cursor)
+}
+
+/// Returns what a continuous backup reports while no time can be restored: the feed's creation. So the alert on the lag also fires
+/// if the first backup never ends.
+pub(super) fn unsaved_mark(feed_id: u64) -> Timestamp {
+    Timestamp::at(WallTime(feed_id))
+}
+
+/// Returns the last time that a continuous backup has reported as restorable.
+pub(crate) fn backed_up_to(feed: &Feed) -> Option<Moment> {
+    (feed.saved_ts > unsaved_mark(feed.id)).then(|| Moment(feed.saved_ts.time().0))
 }

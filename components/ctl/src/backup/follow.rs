@@ -2,7 +2,9 @@
 
 use std::{cell::Cell, time::Duration};
 
-use backup::{CreateOptions, Error, FollowEvent, Guarantee, Progress, Source};
+use backup::{
+    CreateOptions, Entry, Error, FollowEvent, Guarantee, Progress, Repository, Source, State, Times,
+};
 use client::{Client, Cursor, Watch};
 use futures::{future::join, lock::Mutex};
 use proto::{admin::backup_client::BackupClient, vocabulary};
@@ -16,9 +18,10 @@ use types::{
 
 use super::{
     create::{self, parse_rate},
-    feeds::{await_start, creation},
-    storage::{IfMissing, Place},
+    feeds::{await_start, creation, unsaved_mark},
+    storage::{IfMissing, Place, Storage},
     stores::Cluster,
+    time::exact,
 };
 use crate::{
     Code, Endpoints, Failure, Moment, Result, context::ANSWER_TIMEOUT, print_dry_run, print_error,
@@ -35,6 +38,10 @@ const LOOK_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The time in which a command that stops saves the last changes. It outlasts a segment, and Docker waits for 10 s.
 const STOP_TIMEOUT: Duration = Duration::from_secs(8);
+
+/// The longest look at the repository after that, and the longest wait for placement to learn the result.
+const LAST_LOOK_TIMEOUT: Duration = Duration::from_secs(30);
+const LAST_REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The flags of `backup follow`.
 #[derive(Debug, clap::Args)]
@@ -56,13 +63,16 @@ pub struct Args {
 /// The feed, as the port of the crate `backup`.
 struct Followed<'a> {
     cluster: &'a Cluster,
+    repository: &'a Repository<Storage>,
     feed_id: Cell<u64>,
     rate: u64,
     /// The watch, with the position that it has reached.
     watch: Mutex<Option<(Option<Position>, Watch)>>,
-    /// The newest saved timestamp. It counts only while the changes follow a backup.
     saved_ts: Cell<Timestamp>,
-    has_base: Cell<bool>,
+    /// The first time that can be restored, while the changes follow a backup.
+    base_from: Cell<Option<WallTime>>,
+    /// True if placement may not know that backup.
+    is_record_due: Cell<bool>,
     /// The timestamp at which the command was told to stop.
     stop_ts: Cell<Option<Timestamp>>,
 }
@@ -72,9 +82,18 @@ pub(super) async fn run(args: Args) -> Result<Code> {
     let request = creation(&cluster.settings, FEED, &KeyRange::ALL)?;
     let repository =
         args.place.open(if args.dry_run { IfMissing::Pretend } else { IfMissing::Create }).await?;
-    let (feed_id, watch, saved_ts, has_base, stop_ts) = Default::default();
-    let followed =
-        Followed { cluster: &cluster, feed_id, rate: args.rate, watch, saved_ts, has_base, stop_ts };
+    let (feed_id, watch, saved_ts, base_from, is_record_due, stop_ts) = Default::default();
+    let followed = Followed {
+        cluster: &cluster,
+        repository: &repository,
+        feed_id,
+        rate: args.rate,
+        watch,
+        saved_ts,
+        base_from,
+        is_record_due,
+        stop_ts,
+    };
     repository.check_owner(&followed.options().origin.cluster_id).await?;
     if args.dry_run {
         print_dry_run(&format!(
@@ -100,39 +119,76 @@ pub(super) async fn run(args: Args) -> Result<Code> {
     let mut work = Box::pin(work);
     args.until.run(&mut work).await?;
     let stop = async { followed.stop_ts.set(backup::Stores::timestamp(&cluster).await.ok()) };
-    drop(timeout(STOP_TIMEOUT, join(Box::pin(stop), work)).await);
-    if followed.stop_ts.get().is_none_or(|ts| followed.saved_ts.get() < ts) {
-        print_error(
-            "WARNING: the newest changes are not saved. `sheaf backup list` shows the times that can be restored.",
-        );
+    // The source ends the work with an error once it has all changes.
+    if let Ok(((), Err(failure))) = timeout(STOP_TIMEOUT, join(Box::pin(stop), work)).await
+        && !followed.ends_stop(followed.saved_ts.get())
+    {
+        print_error(&failure.to_string());
     }
+    let code = Box::pin(followed.conclude()).await;
     print_line(&format!("Stopped. The cluster keeps recording changes until: sheaf feed drop {FEED}"));
-    Ok(Code::Done)
+    code
 }
 
 impl Followed<'_> {
-    /// Tells placement how far the backup reaches, and learns new keyspaces and roles. The alert on the lag shows if that keeps failing.
+    /// Returns whether the changes up to a timestamp lead from a backup to a time after the stop. A restore counts whole milliseconds.
+    fn ends_stop(&self, ts: Timestamp) -> bool {
+        self.is_based(ts) && self.stop_ts.get().is_some_and(|stop_ts| ts.time() > stop_ts.time())
+    }
+
+    fn is_based(&self, ts: Timestamp) -> bool {
+        self.base_from.get().is_some_and(|from| from <= ts.time())
+    }
+
+    /// Asks the repository whether the time of the stop can be restored. It may have lost objects since the last look.
+    async fn conclude(&self) -> Result<Code> {
+        let look = async {
+            let entries = self.repository.catalog(None).await?;
+            backup::Result::Ok((self.repository.timeline(&entries, Times::Latest).await?.latest(), entries))
+        };
+        let (latest, entries) = timeout(LAST_LOOK_TIMEOUT, Box::pin(look)).await.map_err(|_| {
+            Failure::new(
+                Code::Failed,
+                "the repository does not show in time whether the last changes can be restored",
+            )
+            .hint("look at `sheaf backup list`")
+        })??;
+        let tell = async {
+            self.record(&entries).await;
+            if let Some(latest) = latest {
+                self.report_saved(Timestamp::at(latest)).await;
+            }
+        };
+        drop(timeout(LAST_REPORT_TIMEOUT, Box::pin(tell)).await);
+        let warning = match latest {
+            Some(latest) if self.stop_ts.get().is_some_and(|ts| ts.time() < latest) => {
+                print_line(&format!("The last time that can be restored is {}.", exact(latest)));
+                return Ok(Code::Done);
+            }
+            Some(latest) => format!("no time after {} can be restored", exact(latest)),
+            None => "NO time can be restored, because the changes follow no complete backup".to_owned(),
+        };
+        print_error(&format!("WARNING: {warning}. Start the command again to continue."));
+        Ok(Code::Partial)
+    }
+
+    /// Tells placement of the backup and how far it reaches. The alert on the lag shows if that keeps failing.
     async fn report(&self) {
         let (mut reported_ts, mut due) = (Timestamp::ZERO, Instant::now());
-        // The alert also has to fire if the first backup never ends.
-        let mut saved_ts = Timestamp::at(WallTime(self.feed_id.get()));
+        let mut saved_ts = unsaved_mark(self.feed_id.get());
         loop {
-            let context = self.cluster.any();
-            if self.has_base.get() {
+            if self.is_based(self.saved_ts.get()) {
                 saved_ts = saved_ts.max(self.saved_ts.get());
             }
-            let report = vocabulary::Feed {
-                id: self.feed_id.get(),
-                saved_ts: saved_ts.0,
-                ..vocabulary::Feed::default()
-            };
-            let question = async |channel| BackupClient::new(channel).report_saved(report.clone()).await;
-            if saved_ts > reported_ts
-                && due <= Instant::now()
-                && context.call(ANSWER_TIMEOUT, "report", question).await.is_ok()
-            {
+            if saved_ts > reported_ts && due <= Instant::now() && self.report_saved(saved_ts).await {
                 due = if reported_ts.is_zero() { due } else { Instant::now() + REPORT_INTERVAL };
                 reported_ts = saved_ts;
+                if self.is_record_due.take() {
+                    let recorded =
+                        async { self.record(&self.repository.catalog(None).await.ok()?).await.then_some(()) };
+                    let has_failed = Box::pin(recorded).await.is_none();
+                    self.is_record_due.update(|is_due| is_due || has_failed);
+                }
                 // Over the years every store may be replaced.
                 drop(backup::Stores::find(self.cluster).await);
             }
@@ -140,6 +196,25 @@ impl Followed<'_> {
             drop(self.cluster.fresh_settings().await);
             sleep(LOOK_INTERVAL).await;
         }
+    }
+
+    /// Returns whether placement has taken the report.
+    async fn report_saved(&self, ts: Timestamp) -> bool {
+        let report =
+            vocabulary::Feed { id: self.feed_id.get(), saved_ts: ts.0, ..vocabulary::Feed::default() };
+        let question = async |channel| BackupClient::new(channel).report_saved(report.clone()).await;
+        self.cluster.any().call(ANSWER_TIMEOUT, "report", question).await.is_ok()
+    }
+
+    /// Records the newest complete backup, which a killed command may have taken. Returns whether placement knows it, or a later one.
+    async fn record(&self, entries: &[Entry]) -> bool {
+        let newest = entries.iter().rfind(|entry| entry.state == State::Complete);
+        let Some(Entry { id, summary: Some(summary), .. }) = newest else { return true };
+        let known = self.cluster.fresh_settings().await.unwrap_or_else(|| self.cluster.known_settings());
+        known.last_backup.is_some_and(|last| last.taken_at_millis >= summary.taken_at_millis)
+            || create::record(self.cluster, *id, summary.taken_at_millis, create::corrupt_among(entries))
+                .await
+                == Code::Done
     }
 
     fn open(&self, client: &Client, after: Option<Position>) -> Watch {
@@ -155,8 +230,7 @@ impl Source for Followed<'_> {
     }
 
     async fn next(&self, after: Option<Position>) -> backup::Result<Option<(Vec<Change>, Position)>> {
-        // A restore counts whole milliseconds.
-        if after.zip(self.stop_ts.get()).is_some_and(|(after, ts)| after.resolved_ts().time() > ts.time()) {
+        if after.is_some_and(|after| self.ends_stop(after.resolved_ts())) {
             return Err(Error::port("the command stops"));
         }
         let mut open = self.watch.lock().await;
@@ -205,8 +279,9 @@ impl Source for Followed<'_> {
     fn on_event(&self, event: FollowEvent) {
         match event {
             FollowEvent::Saved(position) => self.saved_ts.set(position.resolved_ts()),
-            FollowEvent::Based(created) => {
-                self.has_base.set(true);
+            FollowEvent::Based { created, from } => {
+                self.base_from.set(Some(from));
+                self.is_record_due.set(true);
                 created.into_iter().for_each(|created| print_line(&create::summary(&created)));
                 print_line("Saving changes. `sheaf backup list` shows the times that can be restored.");
             }
@@ -220,13 +295,13 @@ impl Source for Followed<'_> {
                 );
             }
             FollowEvent::BaseLost => {
-                self.has_base.set(false);
+                self.base_from.set(None);
                 print_error(
                     "WARNING: the repository has lost objects that the newest changes need, so the command takes a new backup. Run `sheaf backup verify`.",
                 );
             }
             FollowEvent::FellBehind => {
-                self.has_base.set(false);
+                self.base_from.set(None);
                 print_error(
                     "WARNING: changes were gone before they were saved. The times from there to the next backup cannot be restored.",
                 );

@@ -28,6 +28,18 @@ impl Records {
         )
     }
 
+    /// Returns the last time that a continuous backup has reported as restorable.
+    pub(crate) fn backed_up_to(&self) -> Option<Moment> {
+        self.0.feeds.list.iter().filter_map(super::feeds::backed_up_to).max_by_key(|moment| moment.0)
+    }
+
+    pub(crate) fn continuous_backup(&self) -> Option<String> {
+        self.0.feeds.list.iter().any(|feed| !feed.saved_ts.is_zero()).then(|| match self.backed_up_to() {
+            Some(moment) => format!("The continuous backup can restore times up to {moment}."),
+            None => "The continuous backup can restore no time yet.".to_owned(),
+        })
+    }
+
     /// Returns the problem and its beginning, if the last backup is too old.
     pub(crate) fn overdue(&self) -> Option<(String, Option<Moment>)> {
         let max_age = self.0.backup_max_age;

@@ -145,6 +145,10 @@ impl Cluster {
         super::failure::of(error, self.settings.key_mode)
     }
 
+    pub(super) fn known_settings(&self) -> SettingsRow {
+        self.newest.borrow().clone()
+    }
+
     /// Describes the cluster by the newest known settings.
     pub(super) fn known_origin(&self) -> Origin {
         origin_of(&self.newest.borrow())
