@@ -299,7 +299,7 @@ impl<'a, O: Objects, S: Stores> Upload<'a, O, S> {
             pair_count,
             data_bytes,
             object_bytes: object.len() as u64,
-            rolled_by: None,
+            rolled_at: None,
         };
         // Some servers leave a part of an object when they die.
         if !chunk.is_among(&self.leftovers) {

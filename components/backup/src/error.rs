@@ -41,6 +41,10 @@ pub enum Error {
     OtherCluster(String),
     #[error("another command has finished or pruned backup {0}")]
     Overtaken(BackupId),
+    #[error("a pruning has removed backup {0} during its restore")]
+    Pruned(BackupId),
+    #[error("could not use the temporary file for changed chunks")]
+    Scratch(#[source] std::io::Error),
     #[error(transparent)]
     Key(#[from] KeyFlaw),
     /// The repository lacks this backup, or has none at all.

@@ -144,11 +144,53 @@ async fn a_backup_outlasts_errors_and_a_request_that_hangs() -> Result<()> {
     let said = end(create, 0).await?.error;
     ensure!(said.contains("503 Service Unavailable. Retrying"), "{said}");
 
-    bucket.set_rule(|request| {
-        if request.starts_with("GET") { Reply::Served } else { Reply::Error(403, "AccessDenied") }
-    });
+    bucket.set_rule(read_only);
     let said = bucket.run(&cluster, "restore --replace --yes", 0).await?.error;
     ensure!(said.contains("is read-only") && !said.contains("Retrying"), "{said}");
+    Ok(())
+}
+
+fn read_only(request: &str) -> Reply {
+    if request.starts_with("GET") { Reply::Served } else { Reply::Error(403, "AccessDenied") }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_time_is_restored_from_a_read_only_bucket_with_an_archived_backup() -> Result<()> {
+    let (bucket, cluster) = (Bucket::start().await?, start(1).await?);
+    let client = cluster.client().await?;
+    client.put("key", "old").await?;
+    bucket.run(&cluster, "create", 0).await?;
+    let old = bucket
+        .state()
+        .objects
+        .keys()
+        .find(|name| name.ends_with("/manifest"))
+        .cloned()
+        .context("a backup")?;
+    let archived = move |request: &str| {
+        (request == format!("GET /vault/{old}")).then_some(Reply::Error(403, "InvalidObjectState"))
+    };
+    let rule = archived.clone();
+    bucket.set_rule(move |request| rule(request).unwrap_or(Reply::Served));
+    let follower = bucket.spawn(&cluster, "follow", &[])?;
+    eventually("a time to restore", TIMEOUT, async || {
+        let list = bucket.run(&cluster, "list", 0).await?.output;
+        ensure!(list.contains("Any time from") && list.contains("unreadable"), "{list}");
+        Ok(())
+    })
+    .await?;
+    client.put("key", "new").await?;
+    rustix::process::kill_process(crate::commands::pid_of(&follower)?, rustix::process::Signal::TERM)?;
+    end(follower, 0).await?;
+    client.delete("key").await?;
+    ensure!(bucket.run(&cluster, "verify", 11).await?.output.contains("Intact: 1 of 2 backups"));
+
+    bucket.set_rule(move |request| archived(request).unwrap_or_else(|| read_only(request)));
+    let no_folder = [("TMPDIR", "/dev/null".to_owned())];
+    let said = end(bucket.spawn(&cluster, "restore --at latest --dry-run", &no_folder)?, 1).await?.error;
+    ensure!(said.contains("TMPDIR"), "{said}");
+    bucket.run(&cluster, "restore --at latest --yes", 0).await?;
+    assert_eq!(client.get("key").await?, Some("new".into()));
     Ok(())
 }
 

@@ -60,8 +60,7 @@ impl<O: Objects> Repository<O> {
         Ok(CheckedChanges { segment_count, damage, unreadable_count, windows, gaps })
     }
 
-    /// Removes the segments that no backup needs (B7), and the rolled chunks of restores that have ended. Returns the number of
-    /// those segments.
+    /// Removes the segments that no backup needs (B7), and the leftovers of restores. Returns the number of those segments.
     pub(crate) async fn prune_changes(&self) -> Result<u64> {
         // In this order: a backup that the catalog lacks links to the newest of these segments, or to a later one.
         let Some(newest) = self.newest_segment(None).await? else { return Ok(0) };
@@ -93,8 +92,8 @@ impl<O: Objects> Repository<O> {
         Ok(segments.len() as u64)
     }
 
-    /// Removes the rolled chunks whose restore has no claim. A restore writes its claim first.
-    pub(crate) async fn drop_rolled(&self) -> Result<()> {
+    /// Removes the temporary chunks that a restore of format 4 has put into the repository, once it has no claim.
+    async fn drop_rolled(&self) -> Result<()> {
         let (names, claims) = (self.objects.list("rolled").await?, self.list().await?.claims);
         let number_of = |name: &str| name.split('/').nth(1)?.parse::<u64>().ok();
         let is_left =

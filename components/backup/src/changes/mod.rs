@@ -16,6 +16,7 @@ pub(crate) mod care;
 pub(crate) mod follow;
 mod listing;
 pub(crate) mod roll;
+pub(crate) mod scratch;
 pub(crate) mod timeline;
 
 use std::collections::BTreeMap;

@@ -1,7 +1,6 @@
 //! Rolling a backup forward to a time. The result is a manifest in memory, which the restore then uses like any other.
 //!
-//! The chunks that changes touch are written again, below `rolled/NUMBER`, where the number is that of the restore's claim. They
-//! belong to no backup, so they affect neither retention nor later backups.
+//! The chunks that changes touch are written again, into a [`Scratch`] file.
 
 use std::{collections::BTreeMap, ops::Bound};
 
@@ -13,7 +12,7 @@ use types::{
     txn::Timestamp,
 };
 
-use super::Segment;
+use super::{Segment, scratch::Scratch};
 use crate::{
     BackupId, Error, Manifest, Objects, Progress, Repository, Result, Timeline,
     limits::CONCURRENCY,
@@ -81,7 +80,7 @@ impl<O: Objects> Repository<O> {
         manifest: &mut Manifest,
         roll: &Roll,
         range: &KeyRange,
-        (claim_number, bytes_max): (u64, usize),
+        (scratch, bytes_max): (&Scratch, usize),
         progress: &Progress,
     ) -> Result<()> {
         let (spans, mut chunks, mut start_key) = (manifest.spans(range), Vec::new(), range.start_key.clone());
@@ -99,7 +98,7 @@ impl<O: Objects> Repository<O> {
                     return Ok(Vec::from_iter(chunk.cloned()));
                 }
                 let part = (span.intersection(&fold.range), *chunk);
-                self.put_rolled(id, claim_number, fold.over(self.pairs_of(&part).await?, &part.0)).await
+                self.put_rolled(id, scratch, &fold.over(self.pairs_of(&part, None).await?, &part.0))
             });
             chunks.extend(rolled.buffered(CONCURRENCY).try_concat().await?);
             if fold.range.end_key == range.end_key {
@@ -155,30 +154,27 @@ impl<O: Objects> Repository<O> {
         Ok(())
     }
 
-    async fn put_rolled(
-        &self,
-        backup: BackupId,
-        claim_number: u64,
-        pairs: Vec<StoredPair>,
-    ) -> Result<Vec<Chunk>> {
+    fn put_rolled(&self, backup: BackupId, scratch: &Scratch, pairs: &[StoredPair]) -> Result<Vec<Chunk>> {
         let (mut chunks, mut content) = (Vec::new(), Content::default());
         for (at, pair) in pairs.iter().enumerate() {
             if content.push(pair, self.key.as_ref()) || at + 1 == pairs.len() {
                 let Content { bytes, first_key, pair_count, data_bytes } = std::mem::take(&mut content);
                 let sha256 = chunk::hash(&bytes, self.key.as_ref());
-                let chunk = Chunk {
-                    backup,
-                    sha256,
-                    first_key,
-                    pair_count,
-                    data_bytes,
-                    object_bytes: 0,
-                    rolled_by: Some(claim_number),
-                };
-                let object = self.seal(&chunk.name(), &bytes);
-                let object_bytes = object.len() as u64;
-                self.objects.put(&chunk.name(), object).await?;
-                chunks.push(Chunk { object_bytes, ..chunk });
+                scratch.append(|offset| {
+                    let rolled_at = Some(offset);
+                    let chunk = Chunk {
+                        backup,
+                        sha256,
+                        first_key,
+                        pair_count,
+                        data_bytes,
+                        object_bytes: 0,
+                        rolled_at,
+                    };
+                    let object = self.seal(&chunk.name(), &bytes);
+                    chunks.push(Chunk { object_bytes: object.len() as u64, ..chunk });
+                    object
+                })?;
             }
         }
         Ok(chunks)

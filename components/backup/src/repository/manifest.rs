@@ -68,9 +68,9 @@ pub(crate) struct Chunk {
     /// The bytes of keys and values.
     pub(crate) data_bytes: u64,
     pub(crate) object_bytes: u64,
-    /// The claim of the restore that has written it. No stored manifest has such a chunk.
+    /// Its offset in the scratch file of the restore that has written it. No stored manifest has such a chunk.
     #[serde(skip)]
-    pub(crate) rolled_by: Option<u64>,
+    pub(crate) rolled_at: Option<u64>,
 }
 
 /// The sums over the chunks of a backup.
@@ -159,8 +159,8 @@ impl Manifest {
 
 impl Chunk {
     pub(crate) fn name(&self) -> String {
-        match self.rolled_by {
-            Some(number) => format!("rolled/{number}/{}", self.sha256),
+        match self.rolled_at {
+            Some(offset) => format!("the temporary chunk at byte {offset}"),
             None => Chunk::name_of(self.backup, &self.sha256),
         }
     }

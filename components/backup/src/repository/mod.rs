@@ -141,14 +141,21 @@ impl<O: Objects> Repository<O> {
 
     /// Reads a chunk, and compares it with its line in a manifest.
     pub(crate) async fn pairs(&self, chunk: &Chunk) -> Result<Vec<StoredPair>> {
-        let name = chunk.name();
-        let content = self.chunk_content(&name).await?;
-        let pairs = chunk::decode(&content).filter(|pairs| {
-            chunk::hash(&content, self.key.as_ref()) == chunk.sha256
+        self.pairs_in(chunk, &self.chunk_content(&chunk.name()).await?)
+    }
+
+    /// Does the same for a chunk whose object the caller has read.
+    pub(crate) fn unseal(&self, chunk: &Chunk, object: &[u8]) -> Result<Vec<StoredPair>> {
+        self.pairs_in(chunk, &object::open(&chunk.name(), object, CHUNK_BYTES_MAX, self.key.as_ref())?)
+    }
+
+    fn pairs_in(&self, chunk: &Chunk, content: &Bytes) -> Result<Vec<StoredPair>> {
+        let pairs = chunk::decode(content).filter(|pairs| {
+            chunk::hash(content, self.key.as_ref()) == chunk.sha256
                 && pairs.len() as u64 == chunk.pair_count
                 && pairs.first().is_some_and(|pair| pair.key == chunk.first_key)
         });
-        pairs.ok_or_else(|| Error::damaged(&name, "does not match its manifest"))
+        pairs.ok_or_else(|| Error::damaged(&chunk.name(), "does not match its manifest"))
     }
 
     async fn chunk_content(&self, name: &str) -> Result<Bytes> {

@@ -10,6 +10,7 @@ use types::{KeyRange, OpenRestore, Pair, StoredPair, WallTime};
 
 use crate::{
     Error, Objects, Progress, Reader, Repository, Restore, Result, Stores, Target,
+    changes::scratch::Scratch,
     limits::{CLOCK_SKEW_MS, CONCURRENCY, EXPIRY_DRIFT_MS},
     repository::{
         chunk::{self, Content},
@@ -89,12 +90,12 @@ impl<'a, O: Objects, C: Stores + Target> Transfer<'a, O, C> {
     }
 
     async fn write_span(&self, span: &Span<'_>) -> Result<()> {
-        let Restore { cluster, options, repository, .. } = self.restore;
+        let Restore { cluster, options, .. } = self.restore;
         let present = if self.restore.is_resumed() { self.read(span).await? } else { Vec::new() };
         if !present.is_empty() && self.has_hash(span, &present) {
             return Ok(());
         }
-        let (pairs, now) = (repository.pairs_of(span).await?, self.reader.now().await?);
+        let (pairs, now) = (self.restore.pairs_of(span).await?, self.reader.now().await?);
         if !present.is_empty() && find_difference(&pairs, &present, now).is_none() {
             return Ok(());
         }
@@ -124,7 +125,7 @@ impl<'a, O: Objects, C: Stores + Target> Transfer<'a, O, C> {
         if self.has_hash(span, present) {
             return Ok(());
         }
-        let expected = self.restore.repository.pairs_of(span).await?;
+        let expected = self.restore.pairs_of(span).await?;
         find_difference(&expected, present, self.reader.now().await?).map_or(Ok(()), Err)
     }
 
@@ -139,9 +140,16 @@ impl<'a, O: Objects, C: Stores + Target> Transfer<'a, O, C> {
 }
 
 impl<O: Objects> Repository<O> {
-    pub(crate) async fn pairs_of(&self, (range, chunk): &Span<'_>) -> Result<Vec<StoredPair>> {
+    pub(crate) async fn pairs_of(
+        &self,
+        (range, chunk): &Span<'_>,
+        scratch: Option<&Scratch>,
+    ) -> Result<Vec<StoredPair>> {
         let Some(chunk) = chunk else { return Ok(Vec::new()) };
-        let mut pairs = self.pairs(chunk).await?;
+        let mut pairs = match chunk.rolled_at.zip(scratch) {
+            Some((offset, scratch)) => self.unseal(chunk, &scratch.read(offset, chunk.object_bytes)?)?,
+            None => self.pairs(chunk).await?,
+        };
         pairs.retain(|pair| range.contains_key(&pair.key));
         Ok(pairs)
     }

@@ -61,7 +61,7 @@ impl<O: Objects, C: Stores + Target> Restore<'_, O, C> {
     /// Returns whether the backup has a key in a range. It reads at most two chunks, and perhaps the changes.
     pub async fn has_keys(&self, range: &KeyRange) -> Result<bool> {
         for span in self.manifest.spans(range) {
-            if !self.repository.pairs_of(&span).await?.is_empty() {
+            if !self.pairs_of(&span).await?.is_empty() {
                 return Ok(true);
             }
         }
@@ -120,7 +120,7 @@ impl<O: Objects, C: Stores + Target> Restore<'_, O, C> {
             let is_edge = span.0.start_key == range.start_key
                 || (span.0.end_key == range.end_key && !range.end_key.is_empty());
             if verifies || is_edge {
-                let pairs = self.repository.pairs_of(span).await?;
+                let pairs = self.pairs_of(span).await?;
                 pairs.iter().try_for_each(|pair| self.cluster.check(pair))?;
                 coming.update(|sum| pairs.iter().filter(|pair| pair.is_live(now)).fold(sum, Tally::with));
             } else if let Some(chunk) = span.1 {

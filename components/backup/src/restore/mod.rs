@@ -3,7 +3,7 @@
 //! | step | what it ensures |
 //! | --- | --- |
 //! | [`Repository::restore`] | reads placement's record, and chooses the backup |
-//! | [`Restore::claim`] | no pruning takes the backup |
+//! | [`Restore::claim`] | no pruning takes the backup, unless the repository is read-only |
 //! | [`Restore::roll`] | the manifest has the keys of the chosen time, if there is one |
 //! | [`Restore::facts`] | the operator knows which keys go and come. If any go, every chunk is sound |
 //! | [`Restore::run`] | becomes the owner, unless the record has changed. Closes the range, writes, fences, compares, and ends |
@@ -17,15 +17,19 @@ pub(crate) mod copy;
 pub(crate) mod facts;
 mod fence;
 
-use std::{cell::Cell, collections::BTreeMap};
+use std::{
+    cell::Cell,
+    collections::BTreeMap,
+    io::{Read, Seek, Write},
+};
 
-use types::{KeyRange, OpenRestore, RestoreStage, Restores, txn::Timestamp};
+use types::{KeyRange, OpenRestore, RestoreStage, Restores, StoredPair, txn::Timestamp};
 
-use self::copy::Transfer;
+use self::copy::{Span, Transfer};
 use crate::{
     BackupId, Error, Facts, Listing, Manifest, Objects, Progress, Repository, Restored, Result, Stores,
     Target, Timeline, Times,
-    changes::roll::Roll,
+    changes::{roll::Roll, scratch::Scratch},
     limits::FOLD_BYTES_MAX,
     repository::claim::{Claim, Holder},
 };
@@ -68,6 +72,8 @@ pub struct Restore<'a, O, C> {
     claim: Claim,
     /// The changes that the manifest still lacks.
     roll: Option<Roll>,
+    /// The chunks that they have changed.
+    scratch: Option<Scratch>,
     /// True while a repetition of the command may need the claim.
     keeps_claim: Cell<bool>,
 }
@@ -128,6 +134,7 @@ impl<O: Objects> Repository<O> {
             manifest,
             earlier_roles: roll.as_ref().map(|roll| roll.earlier_roles.clone()).unwrap_or_default(),
             roll,
+            scratch: None,
             passed_over: listing.unfinished.last().copied().filter(|newer| named.is_none() && *newer > id),
             repository: self,
             cluster,
@@ -166,41 +173,50 @@ impl<O: Objects, C: Stores + Target> Restore<'_, O, C> {
         if is_kept { Ok(claimed) } else { Err(Error::Overtaken(id)) }
     }
 
-    /// Applies the changes up to the chosen time. It writes into the repository, under the claim, and not into the cluster.
-    pub async fn roll(&mut self, progress: &Progress) -> Result<()> {
+    /// Returns whether [`Restore::roll`] has changes to apply.
+    pub fn needs_roll(&self) -> bool {
+        self.roll.is_some()
+    }
+
+    /// Applies the changes up to the chosen time. It writes only into `file`, and encrypts like the repository.
+    pub async fn roll(
+        &mut self,
+        file: impl Read + Write + Seek + 'static,
+        progress: &Progress,
+    ) -> Result<()> {
         let Some(roll) = &self.roll else { return Ok(()) };
         if !self.options.replaces && !self.is_resumed() {
             self.check_empty().await?;
         }
-        let means = (self.claim.number, self.options.fold_bytes_max.unwrap_or(FOLD_BYTES_MAX));
-        self.repository.roll(&mut self.manifest, roll, &self.options.range, means, progress).await?;
-        self.roll = None;
+        let scratch = Scratch::new(file);
+        let means = (&scratch, self.options.fold_bytes_max.unwrap_or(FOLD_BYTES_MAX));
+        let rolled =
+            self.repository.roll(&mut self.manifest, roll, &self.options.range, means, progress).await;
+        self.unless_pruned(rolled).await?;
+        (self.roll, self.scratch) = (None, Some(scratch));
         Ok(())
     }
 
-    /// Reads those changes, and returns the number of them in the range. It changes nothing.
-    pub async fn count_changes(&self, progress: &Progress) -> Result<u64> {
-        let mut count = 0;
-        if let Some(roll) = &self.roll {
-            self.repository
-                .replay(roll, progress, |it| count += u64::from(it.within(&self.options.range).is_some()))
-                .await?;
-        }
-        Ok(count)
+    async fn pairs_of(&self, span: &Span<'_>) -> Result<Vec<StoredPair>> {
+        self.unless_pruned(self.repository.pairs_of(span, self.scratch.as_ref()).await).await
     }
 
-    async fn drop_rolled(&self) {
-        if self.options.at.is_some() {
-            // Pruning removes them too.
-            drop(self.repository.drop_rolled().await);
+    /// Names a pruning as the cause of a missing object. Without a claim nothing keeps it away. It cannot make a restore wrong,
+    /// because the manifest and the plan name every object that is needed.
+    async fn unless_pruned<T>(&self, read: Result<T>) -> Result<T> {
+        let id = self.manifest.id;
+        let is_gone =
+            |listing: Listing| !listing.complete.contains(&id) && listing.restored_into(id).is_none();
+        if matches!(read, Err(Error::Damaged { .. })) && self.repository.list().await.is_ok_and(is_gone) {
+            return Err(Error::Pruned(id));
         }
+        read
     }
 
     /// Takes the claim back after a failure, unless the command has to be repeated. A claim that stays costs only space.
     pub async fn withdraw(&self) {
         if !self.keeps_claim.get() {
             drop(self.repository.objects.delete(&self.claim.name()).await);
-            self.drop_rolled().await;
         }
     }
 
@@ -260,7 +276,6 @@ impl<O: Objects, C: Stores + Target> Restore<'_, O, C> {
         let ended = end(self.cluster, seen, RestoreStage::Complete).await?;
         // Without owners the revision stands still. The next backup also releases the claims.
         drop(self.repository.release_claims(self.options.cluster_id, ended.revision.max(1)).await);
-        self.drop_rolled().await;
         Ok(())
     }
 }

@@ -3,6 +3,7 @@
 use std::{
     cell::{Cell, RefCell},
     collections::{BTreeMap, BTreeSet},
+    io::Cursor,
 };
 
 use backup::{
@@ -101,7 +102,7 @@ impl Followed {
         let mut restore =
             repository.restore(target, RestoreOptions { region_bytes: u64::MAX, ..options }).await?;
         restore.claim().await??;
-        restore.roll(&progress).await?;
+        restore.roll(Cursor::new(Vec::new()), &progress).await?;
         restore.run(&restore.facts(false, &progress).await?, &progress).await?;
         let mut expected = self
             .states
@@ -153,7 +154,6 @@ fn every_time_is_restored_after_kills_and_beside_a_second_command() {
             .iter()
             .all(|at| matches!(followed.restore_at(WallTime(*at)), Err(Error::NotCovered(_))))
     );
-    assert!(followed.names("rolled").is_empty());
 }
 
 #[test]
@@ -207,6 +207,7 @@ fn a_gap_gets_a_new_backup_and_pruning_keeps_the_changes_of_the_backups_that_sta
     assert!(matches!(other, Err(Error::RestoreOpen(_))));
     block_on(followed.restore(&target, RestoreOptions::default())).unwrap();
 
+    followed.objects.0.borrow_mut().insert("rolled/7/left".to_owned(), Bytes::new());
     assert!(block_on(prune(followed.objects.clone(), KEEP_ONE)).unwrap().segment_count >= 3);
     assert_eq!(
         (followed.windows(), followed.verify().gaps, followed.names("rolled")),
@@ -270,10 +271,14 @@ struct Observed {
     listed: RefCell<Vec<String>>,
     archived: String,
     fails_to_list_chunks: bool,
+    is_read_only: bool,
 }
 
 impl Objects for &Observed {
     async fn put(&self, name: &str, bytes: Bytes) -> Result<()> {
+        if self.is_read_only {
+            return Err(Error::port("it is read-only"));
+        }
         self.objects.put(name, bytes).await
     }
 
@@ -398,4 +403,40 @@ fn a_look_for_the_backup_that_fails_does_not_end_the_saving() {
     let followed = Followed::default();
     followed.follow(1, 1);
     Observed { fails_to_list_chunks: true, ..Observed::of(&followed) }.follow(&followed, 10);
+}
+
+#[test]
+fn a_restore_without_write_access_is_right_or_names_the_pruning() {
+    let (followed, progress) = (Followed { cluster: filled(), ..Followed::default() }, Progress::default());
+    followed.follow(1, 2);
+    let at = followed.windows()[0].to;
+    let expected = followed.states.borrow().range(..at).last().unwrap().1.clone();
+    followed.follow(1, 2);
+    let full = CreateOptions { is_full: true, ..options() };
+    block_on(followed.repository().create(&followed.cluster, &full, &progress)).unwrap();
+    let mut pruned_count = 0;
+    for poll_count in (0..).step_by(3) {
+        let objects = MemObjects::default();
+        objects.0.replace(followed.objects.0.borrow().clone());
+        let observed = Observed { objects: objects.clone(), is_read_only: true, ..Observed::default() };
+        let (repository, target) = (Repository::new(&observed), MemCluster::default());
+        let options = RestoreOptions { at: Some(Timestamp::at(at)), ..RestoreOptions::default() };
+        let mut restore = block_on(repository.restore(&target, options)).unwrap();
+        assert!(block_on(restore.claim()).unwrap().is_err());
+        let mut run = Box::pin(async {
+            restore.roll(Cursor::new(Vec::new()), &progress).await?;
+            restore.run(&restore.facts(false, &progress).await?, &progress).await
+        });
+        let early = run_for(poll_count, &mut run);
+        let is_last = early.is_some();
+        block_on(prune(objects, KEEP_ONE)).unwrap();
+        match early.unwrap_or_else(|| block_on(run)) {
+            Err(Error::Pruned(_)) if !is_last => pruned_count += 1,
+            restored => assert!(restored.is_ok() && *target.pairs.borrow() == expected, "{restored:?}"),
+        }
+        if is_last {
+            break;
+        }
+    }
+    assert!(pruned_count > 0);
 }

@@ -38,6 +38,13 @@ pub(super) fn of(error: Error, key_mode: KeyMode) -> Failure {
             hinted(Code::Refused, "give each cluster a directory or a prefix of its own")
         }
         Error::Overtaken(_) | Error::Contended => hinted(Code::Failed, "look at `sheaf backup list`"),
+        Error::Pruned(_) => hinted(
+            Code::Failed,
+            "stop the schedule of `backup prune`, run `sheaf backup abandon` if `sheaf status` shows the restore, and restore another backup or time",
+        ),
+        Error::Scratch(cause) => {
+            hinted(Code::Failed, "set TMPDIR to a writable folder with space for one backup, and repeat the command").because(&cause)
+        }
         Error::Key(KeyFlaw::Missing | KeyFlaw::Wrong) => {
             refused(&format!("pass its key with --key-file, or in {KEY_FILE_VARIABLE}"))
         }

@@ -231,25 +231,19 @@ async fn carry_out(args: &Args, cluster: &Cluster, restore: &mut Restore<'_>) ->
     let missing = keyspaces::missing(&restore.manifest.origin, &restore.options.range, &cluster.settings)?;
     let roles = Roles::plan(&restore.manifest.origin, &restore.earlier_roles, &cluster.settings)?;
     roles.check_within(&restore.manifest.origin, &restore.options.range, &cluster.settings)?;
-    if args.changing.can_be_agreed()
-        && let Err(error) = restore.claim().await?
-    {
-        if restore.options.at.is_some() {
-            return Err(Failure::from(error).hint(
-                "--at writes temporary chunks into the repository: allow that, or restore from a copy",
-            ));
-        }
+    if args.changing.can_be_agreed() && restore.claim().await?.is_err() {
         print_error(&format!(
             "WARNING: the repository is read-only, so nothing keeps `backup prune` from removing {id}. Stop its schedule."
         ));
     }
     let work = async {
-        if args.changing.can_be_agreed() {
-            restore.roll(&progress).await?;
+        if restore.needs_roll() {
+            // It has no name, so even a killed command leaves no keys behind.
+            restore.roll(tempfile::tempfile().map_err(Error::Scratch)?, &progress).await?;
         }
-        Ok((restore.count_changes(&progress).await?, restore.facts(is_dry_run, &progress).await?))
+        restore.facts(is_dry_run, &progress).await
     };
-    let (change_count, facts) = match watch(&progress, Box::pin(work)).await? {
+    let facts = match watch(&progress, Box::pin(work)).await? {
         Err(damage @ Error::Damaged { .. }) if restore.options.at.is_some() => {
             return Err(not_restorable(&damage));
         }
@@ -265,8 +259,8 @@ async fn carry_out(args: &Args, cluster: &Cluster, restore: &mut Restore<'_>) ->
     if facts.going.key_count > 0 && !facts.has_more {
         check_room(cluster, restore, &facts)?;
     }
-    let (changing, danger) = (args.changing.clone(), danger(args, &facts, change_count));
-    let consequences = consequences(cluster, restore, &facts, change_count, &missing, &roles);
+    let (changing, danger) = (args.changing.clone(), danger(args, &facts));
+    let consequences = consequences(cluster, restore, &facts, &missing, &roles);
     if !prompt(move || changing.is_agreed_despite(&consequences, danger.as_deref())).await? {
         return Ok(());
     }
@@ -346,12 +340,10 @@ fn check_room(cluster: &Cluster, restore: &Restore<'_>, facts: &Facts) -> Result
     Ok(())
 }
 
-/// `change_count` counts the changes that `facts` lack, because a dry run writes no chunks.
 fn consequences(
     cluster: &Cluster,
     restore: &Restore<'_>,
     facts: &Facts,
-    change_count: u64,
     missing: &[Keyspace],
     roles: &Roles,
 ) -> String {
@@ -362,7 +354,7 @@ fn consequences(
     let rolled = |at: WallTime| {
         format!("It is rolled forward to {}, which is {}.", time::exact(at), crate::Moment(at.0).rfc3339())
     };
-    let is_empty = facts.coming.key_count == 0 && change_count == 0;
+    let is_empty = facts.coming.key_count == 0;
     let head = format!(
         "This {} {} from backup {} of {}, into cluster {}. {}",
         if restore.is_resumed() { "resumes restoring" } else { "restores" },
@@ -387,7 +379,6 @@ fn consequences(
             amount(facts.coming),
             if facts.is_verified { "" } else { ", less those that have expired" }
         )),
-        (change_count > 0).then(|| format!("That is before it applies {}.", units::counted(change_count, "change"))),
         is_empty.then(|| "The backup has NO key in this range.".to_owned()),
         (is_empty && settings.key_mode == KeyMode::Keyspaces)
             .then(|| r"Without --keyspace, a key begins with its kind and its keyspace, as in r\x00\x00\x01user/.".to_owned()),
@@ -406,9 +397,9 @@ fn consequences(
 }
 
 /// Returns the loss that an operator has hardly meant.
-fn danger(args: &Args, facts: &Facts, change_count: u64) -> Option<String> {
+fn danger(args: &Args, facts: &Facts) -> Option<String> {
     let going = (facts.going.key_count > 0).then(|| units::counted(facts.going.key_count, "key"))?;
-    if facts.coming.key_count == 0 && change_count == 0 {
+    if facts.coming.key_count == 0 {
         return Some(format!("this replaces {going} with nothing"));
     }
     args.range

@@ -125,7 +125,7 @@ async fn restore_at(
         RestoreOptions { at: Some(Timestamp::at(at)), region_bytes: u64::MAX, ..RestoreOptions::default() };
     let (target, ts) = (MemCluster::default(), Timestamp::at(at).previous());
     let mut restore = repository.restore(&target, options).await?;
-    restore.roll(progress).await?;
+    restore.roll(std::io::Cursor::new(Vec::new()), progress).await?;
     restore.run(&restore.facts(false, progress).await?, progress).await?;
     shared.restored.borrow_mut().push((ts, target.pairs.take()));
     shared.counts.update(|it| FeedCounts { restores: it.restores + 1, ..it });
