@@ -108,6 +108,10 @@ impl<O: Objects> Repository<O> {
                 Err(error) => return Err(error),
             }
             cut.unpin(stores).await;
+            // A command that finishes the same backup drops the pins.
+            if let Some(created) = upload.finished_by_other(is_resumed).await? {
+                return Ok(created);
+            }
         };
         // A difference that was found during the upload may be older than the cut.
         let flaws = Flaws::fetch(stores, &KeyRange::ALL).await?;
@@ -121,7 +125,13 @@ impl<O: Objects> Repository<O> {
         let timestamp = (ts > 0).then(|| ts.to_string());
         let manifest =
             Manifest { id, origin, guarantee, taken_at_millis, held_millis, timestamp, changes, ranges };
-        self.finish(&manifest, stores.draw_pin_id()).await?;
+        match self.finish(&manifest, stores.draw_pin_id()).await {
+            Err(error @ Error::Overtaken(_)) => {
+                cut.unpin(stores).await;
+                return upload.finished_by_other(is_resumed).await?.ok_or(error);
+            }
+            finished => finished?,
+        }
         cut.unpin(stores).await;
         if let Ok(cluster_id) = options.origin.cluster_id.parse() {
             // An abandoned restore knows no repository. The backup is complete without this.
@@ -238,6 +248,19 @@ impl<'a, O: Objects, S: Stores> Upload<'a, O, S> {
             pacer: Cell::default(),
             uploaded_bytes: Cell::default(),
         })
+    }
+
+    /// Returns this backup, if another command has finished it as this one would have.
+    async fn finished_by_other(&self, is_resumed: bool) -> Result<Option<Created>> {
+        let manifest = if_usable(self.repository.manifest(self.id).await)?.filter(|it| {
+            it.guarantee == self.options.guarantee
+                && (!self.options.is_full || it.chunks().all(|chunk| chunk.backup == self.id))
+        });
+        Ok(manifest.map(|manifest| Created {
+            manifest,
+            is_resumed,
+            uploaded_bytes: self.uploaded_bytes.get(),
+        }))
     }
 
     /// Copies the pieces of a cut that have changed, and renews its pins meanwhile.

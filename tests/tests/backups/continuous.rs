@@ -274,3 +274,14 @@ async fn a_stop_and_the_status_tell_whether_a_time_can_be_restored() -> Result<(
     kill_process(pid_of(&follower)?, Signal::TERM)?;
     end(follower, 6).await.map(drop)
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_local_time_is_refused_if_its_zone_is_unknown() -> Result<()> {
+    let restore = |time: &str| {
+        let line = format!("backup restore /dev/null/vault --at {time} --addr 127.0.0.1:1");
+        spawn(&line, &[("TZ", "Europe/Berln".to_owned())])
+    };
+    ensure!(end(restore("2027-01-02T14:05")?, 2).await?.error.contains("the zone in TZ"));
+    // This gets as far as the repository.
+    end(restore("2027-01-02T14:05Z")?, 4).await.map(drop)
+}

@@ -343,3 +343,21 @@ fn a_restore_that_is_abandoned_before_its_beginning_deletes_nothing() -> Result<
     assert!(matches!(block_on(stalled), Err(Error::RestoreChanged)) && cluster.pairs.borrow().len() == 1);
     Ok(())
 }
+
+#[test]
+fn a_backup_that_another_command_finishes_succeeds_without_a_second_cut() -> Result<()> {
+    let cluster = filled();
+    for poll_count in 1.. {
+        let objects = MemObjects::default();
+        let mut first = Box::pin(create(objects.clone(), &cluster));
+        if run_for(poll_count, &mut first).is_some() {
+            break;
+        }
+        if objects.0.borrow().keys().any(|name| name.ends_with("/cut")) && ids(&objects).is_empty() {
+            let second = block_on(create(objects.clone(), &cluster))?.manifest;
+            assert_eq!(block_on(first)?.manifest.taken_at_millis, second.taken_at_millis);
+            assert_eq!((ids(&objects), verify(&objects).damage.len()), (vec![second.id], 0));
+        }
+    }
+    Ok(())
+}

@@ -32,7 +32,10 @@ impl At {
 }
 
 pub(super) fn parse(text: &str) -> Result<At, String> {
-    parse_at(text, &Zoned::now())
+    let now = Zoned::now();
+    // A machine that names no zone, such as a container, has UTC.
+    let has_no_zone = now.time_zone().is_unknown() && std::env::var_os("TZ").is_none();
+    parse_at(text, &if has_no_zone { now.with_time_zone(TimeZone::UTC) } else { now })
 }
 
 /// Returns a time in the local zone, with its offset. [`parse`] reads it again.
@@ -150,6 +153,9 @@ fn zone(name: &str) -> Result<TimeZone, String> {
 }
 
 fn in_zone(time: DateTime, zone: &TimeZone) -> Result<Timestamp, String> {
+    if zone.is_unknown() {
+        return Err("this machine does not know the zone in TZ: correct it, or write UTC or an offset like +01:00 behind the time".to_owned());
+    }
     let name = zone.iana_name().unwrap_or("the local zone");
     match zone.to_ambiguous_timestamp(time).offset() {
         AmbiguousOffset::Unambiguous { offset } => {
