@@ -55,6 +55,10 @@ pub(crate) async fn measure(options: &Options, summary: &mut Summary) -> Result<
     }
     summary.add("the most that a disaster would lose", format!("{:.1} s", lag.as_secs_f64()));
     cluster.sheaf("feed create all --yes", 0).await?;
+    summary.add(
+        "puts beside 120 idle watches ÷ puts in a feed",
+        beside_idle_watches(&cluster, options.turns).await?,
+    );
     summary.add("from sending a put to its change, at 100 a second", delays(&cluster).await?);
     summary.add("changes a second of a watch that is behind", grouped(backlog_rate(&cluster).await?));
     Ok(())
@@ -63,6 +67,23 @@ pub(crate) async fn measure(options: &Options, summary: &mut Summary) -> Result<
 async fn put_rate(cluster: &Cluster) -> Result<f64> {
     let line = format!("{PUTS} --warmup 1s --duration 4s");
     Ok(number(&cluster.json(&line, 0).await?, "/ops/put/per_second"))
+}
+
+/// The watches have keys of the loaded regions that nobody writes.
+async fn beside_idle_watches(cluster: &Cluster, turns: u32) -> Result<String> {
+    let (client, mut ratios) = (cluster.client().await?, Vec::new());
+    for _ in 0..turns {
+        let (alone, mut watches) = (put_rate(cluster).await?, tokio::task::JoinSet::new());
+        for number in 0..120 {
+            let prefix = first_key(number, 120) + "/idle";
+            let mut watch = client.watch(KeyRange::with_prefix(prefix.as_bytes()), None);
+            watch.next().await?;
+            watches.spawn(async move { while watch.next().await.is_ok() {} });
+        }
+        ratios.push(format!("{:.2}", put_rate(cluster).await? / alone));
+        ensure!(watches.try_join_next().is_none(), "a watch has ended");
+    }
+    Ok(ratios.join(", "))
 }
 
 /// Returns the last time that a continuous backup can restore. Fails if it has saved nothing, or has a gap.
