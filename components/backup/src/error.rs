@@ -53,6 +53,9 @@ pub enum Error {
     /// The times that could be restored.
     #[error("no backup with its changes covers that time")]
     NotCovered(Vec<Window>),
+    /// Likewise.
+    #[error("timestamps do not tell that time, because the cluster's clock has jumped or placement was down")]
+    Undated(Vec<Window>),
     #[error("no backup is intact")]
     NoSoundBackup,
     #[error("backup {id} stays: {reason}")]

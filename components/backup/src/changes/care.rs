@@ -53,11 +53,12 @@ impl<O: Objects> Repository<O> {
         let (segment_count, end) =
             (segments.len() as u64, segments.last().map(|it| it.to.resolved_ts().time()));
         segments.retain(|it| lacking.binary_search(it).is_err());
-        let windows = Window::joined(self.windows(&bases(entries), &segments).await?);
+        let timeline = self.timeline_from(&bases(entries), segments).await?;
+        let windows = Window::joined(timeline.windows.clone());
         let froms = [first.first_time()].into_iter().chain(windows.iter().map(|it| it.to));
         let gaps =
             froms.zip(windows.iter().map(|it| it.from).chain(end)).filter(|(from, to)| from < to).collect();
-        Ok(CheckedChanges { segment_count, damage, unreadable_count, windows, gaps })
+        Ok(CheckedChanges { segment_count, damage, unreadable_count, windows: timeline.offered(), gaps })
     }
 
     /// Removes the segments that no backup needs (B7), and the leftovers of restores. Returns the number of those segments.

@@ -58,7 +58,7 @@ impl<O: Objects> Repository<O> {
         let last = segments
             .iter()
             .position(|it| it.to >= end)
-            .ok_or_else(|| Error::NotCovered(timeline.joined()))?;
+            .ok_or_else(|| Error::NotCovered(timeline.offered()))?;
         segments.truncate(last + 1);
         let header = self.segment(segments[last]).await?.header;
         // Two clusters may have begun in an empty repository at the same moment.

@@ -1,9 +1,11 @@
-//! The times that a repository can restore. Every command learns them from [`Repository::windows`].
+//! The times that a repository can restore. Every command learns them from a [`Timeline`].
 
-use types::{WallTime, txn::Timestamp};
+use std::collections::BTreeSet;
+
+use types::{WallTime, feed::Undated, txn::Timestamp};
 
 use super::{Link, Segment, listing::Hour};
-use crate::{BackupId, Entry, Objects, Repository, Result, State};
+use crate::{BackupId, Entry, Error, Objects, Repository, Result, State, error::if_usable};
 
 /// The times to which a backup can be rolled forward, both included.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,10 +29,11 @@ pub enum Times {
 /// The answer about some [`Times`]. Beyond them its windows may end early, or be missing.
 #[derive(Clone, Debug, Default)]
 pub struct Timeline {
-    /// Those of the oldest backup first.
+    /// Those of the oldest backup first, by the times of the timestamps.
     pub windows: Vec<Window>,
     /// Ascending.
     pub(super) segments: Vec<Segment>,
+    undated: Undated,
 }
 
 /// A backup that changes may follow.
@@ -48,8 +51,7 @@ impl<O: Objects> Repository<O> {
             let spans = Vec::from_iter(bases.iter().map(|(_, link)| link.hours(&hours, times)));
             let wanted =
                 hours.iter().filter(|hour| spans.iter().any(|span| span.binary_search(hour).is_ok()));
-            let segments = self.segments_in(wanted.copied()).await?;
-            Result::Ok(Timeline { windows: self.windows(bases, &segments).await?, segments })
+            self.timeline_from(bases, self.segments_in(wanted.copied()).await?).await
         };
         let newest = match times {
             Times::All | Times::Starts => return read(bases, times).await,
@@ -64,16 +66,33 @@ impl<O: Objects> Repository<O> {
     }
 
     /// Returns the times to which these segments roll each backup forward.
-    pub(super) fn windows(
-        &self,
-        bases: &[Base],
-        segments: &[Segment],
-    ) -> impl Future<Output = Result<Vec<Window>>> {
+    pub(super) async fn timeline_from(&self, bases: &[Base], segments: Vec<Segment>) -> Result<Timeline> {
         let of = |&(id, link): &Base| {
-            let to = link.chain(segments).last()?.to.resolved_ts().next().time();
+            let to = link.chain(&segments).last()?.to.resolved_ts().next().time();
             Some(Window { id, from: link.first_time(), to }).filter(|it| it.from <= it.to)
         };
-        std::future::ready(Ok(bases.iter().filter_map(of).collect()))
+        let mut spans = Vec::new();
+        for feed_id in BTreeSet::from_iter(bases.iter().map(|(_, link)| link.feed_id)) {
+            spans.extend(self.undated_in(feed_id).await?);
+        }
+        Ok(Timeline {
+            windows: bases.iter().filter_map(of).collect(),
+            undated: spans.into_iter().collect(),
+            segments,
+        })
+    }
+
+    /// Reads the undated times of a feed from its newest segment: a correction of the clocks concerns earlier times too.
+    async fn undated_in(&self, feed_id: u64) -> Result<Vec<(WallTime, WallTime)>> {
+        for segment in self.newest_segments(Some(feed_id)).await?.into_iter().rev() {
+            if let Some(content) = if_usable(self.segment(segment).await)? {
+                // An open span ends with its feed.
+                let end_ms = segment.to.ts.time().0 + 2;
+                let spans = content.header.undated.into_iter();
+                return Ok(spans.map(|[from, to]| (WallTime(from), WallTime(to.min(end_ms)))).collect());
+            }
+        }
+        Ok(Vec::new())
     }
 }
 
@@ -89,10 +108,17 @@ impl Timeline {
         self.windows.iter().map(|it| it.to).max()
     }
 
-    /// Returns the windows, with those joined that overlap.
+    /// Returns the times of day that can be restored, ascending.
     #[must_use]
-    pub fn joined(&self) -> Vec<Window> {
-        Window::joined(self.windows.clone())
+    pub fn offered(&self) -> Vec<Window> {
+        let parts =
+            |it: Window| self.undated.dated(it.from, it.to).map(move |(from, to)| Window { from, to, ..it });
+        Window::joined(self.windows.clone()).into_iter().flat_map(parts).collect()
+    }
+
+    /// Returns the timestamp of a time of day.
+    pub fn timestamp_of(&self, time: WallTime) -> Result<Timestamp> {
+        self.undated.find(time).map_or(Ok(Timestamp::at(time)), |_| Err(Error::Undated(self.offered())))
     }
 }
 

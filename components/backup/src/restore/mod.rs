@@ -97,7 +97,7 @@ impl<O: Objects> Repository<O> {
                     Some(known) => known,
                     none => none.insert(self.timeline(&self.catalog(None).await?, Times::At(at)).await?),
                 };
-                Some(timeline.find(at).ok_or_else(|| Error::NotCovered(timeline.joined()))?)
+                Some(timeline.find(at).ok_or_else(|| Error::NotCovered(timeline.offered()))?)
             }
             (named, _) => named,
         };

@@ -94,7 +94,7 @@ impl Followed {
     fn windows(&self) -> Vec<Window> {
         let repository = self.repository();
         let timeline = async { repository.timeline(&repository.catalog(None).await?, Times::All).await };
-        block_on(timeline).expect("it is read").joined()
+        block_on(timeline).expect("it is read").offered()
     }
 
     async fn restore(&self, target: &MemCluster, options: RestoreOptions) -> Result<()> {

@@ -56,6 +56,10 @@ pub(super) fn of(error: Error, key_mode: KeyMode) -> Failure {
             hinted(Code::NotFound, "only `sheaf backup follow` saves changes. Without --at, a backup itself is restored")
         }
         Error::NotCovered(windows) => hinted(Code::NotFound, &Vec::from_iter(window_lines(&windows)).join("\n")),
+        Error::Undated(windows) => {
+            let advice = "--at latest works, and so does the ts of a change from `sheaf key watch`".to_owned();
+            hinted(Code::NotFound, &Vec::from_iter(window_lines(&windows).chain([advice])).join("\n"))
+        }
         Error::NoSoundBackup => Failure::new(
             Code::Failed,
             "nothing was removed: every backup is corrupt, unreadable, disputed or unchecked",

@@ -64,7 +64,7 @@ pub(super) async fn list(ListArgs { place, output }: ListArgs) -> Result<Code> {
             Some(format!("A restore of {} into cluster {} has not ended.", entry.id, entry.restored_into?))
         });
         let head = units::counted(lines.len() as u64, "backup");
-        let windows = repository.timeline(&entries, Times::All).await?.joined();
+        let windows = repository.timeline(&entries, Times::All).await?.offered();
         let restorable = spans_json(windows.iter().map(|it| (it.from, it.to)));
         let answer =
             Answer::new("sheaf.backup.list/v1", json!({ "backups": lines, "restorable": restorable }), head);

@@ -85,7 +85,7 @@ pub(super) async fn run(args: Args) -> Result<Code> {
     if form.is_err() && !restore.is_resumed() && !restore.has_keys(&range).await? {
         form?;
     }
-    if args.id.is_none() && !matches!(args.at, Some(At::Time(_))) {
+    if args.id.is_none() && matches!(args.at, None | Some(At::Latest)) {
         warn_of_later_changes(&repository, &restore).await?;
     }
     if restore.is_complete() {
@@ -136,7 +136,14 @@ async fn time_of(
 ) -> Result<(Option<Timestamp>, Option<Timeline>)> {
     match args.at {
         None => Ok((None, None)),
-        Some(At::Time(at)) => Ok((Some(at), None)),
+        Some(At::Timestamp(at)) => Ok((Some(at), None)),
+        Some(At::Time(time)) => {
+            let entries = repository.catalog(args.id).await?;
+            let timeline = repository.timeline(&entries, Times::At(Timestamp::at(time))).await?;
+            // A repeated command may have only the claim of its backup.
+            let is_resumed = cluster.restores().await?.open.is_some();
+            Ok((Some(timeline.timestamp_of(time)?), (!is_resumed).then_some(timeline)))
+        }
         // A repeated command keeps its time, although newer changes may have come.
         Some(At::Latest)
             if args.id.is_none()

@@ -21,13 +21,14 @@ const FORMS: &str = "write a time like \"2026-12-31 14:05:09\", with UTC, +01:00
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum At {
     Latest,
-    /// A whole timestamp, because after a failover of placement many changes share one millisecond.
-    Time(client::Timestamp),
+    Time(WallTime),
+    /// It needs no clock, and separates the changes of one millisecond.
+    Timestamp(client::Timestamp),
 }
 
 impl At {
     fn of_millis(millis: u64) -> At {
-        At::Time(client::Timestamp::at(WallTime(millis)))
+        At::Time(WallTime(millis))
     }
 }
 
@@ -69,7 +70,7 @@ fn parse_at(text: &str, now: &Zoned) -> Result<At, String> {
         return match number.checked_ilog10() {
             Some(9) => Ok(At::of_millis(number * 1_000)),
             Some(12) => Ok(At::of_millis(number)),
-            Some(17) => Ok(At::Time(client::Timestamp(number))),
+            Some(17) => Ok(At::Timestamp(client::Timestamp(number))),
             Some(_) | None => Err(FORMS.to_owned()),
         };
     } else {
@@ -189,7 +190,7 @@ mod tests {
         for text in spellings.split('|').chain([&*exact(time), &*client::Timestamp::at(time).to_string()]) {
             assert_eq!(read(text), Ok(At::of_millis(time.0)), "{text}");
         }
-        assert_eq!(read("471524258611200007"), Ok(At::Time(client::Timestamp(471_524_258_611_200_007))));
+        assert_eq!(read("471524258611200007"), Ok(At::Timestamp(client::Timestamp(471_524_258_611_200_007))));
         assert_eq!(read("2pm"), Ok(At::of_millis(time.0 - 300_000)));
     }
 

@@ -27,7 +27,7 @@ use kv::journal::Head;
 use parking_lot::Mutex;
 use types::{
     Instant, KeyRange,
-    feed::{self, Edit, Position},
+    feed::{self, Edit, Position, Undated},
     txn::Timestamp,
 };
 
@@ -69,6 +69,8 @@ struct Shared {
     truth: Arc<Mutex<Truth>>,
     /// The newest list that a store knows.
     feeds: RefCell<feed::Feeds>,
+    /// Likewise the undated times, behind the revision of their settings.
+    undated: RefCell<(u64, Undated)>,
     /// The position of each consumer.
     reached: RefCell<Vec<Position>>,
     /// The restored keys that the transactions have not checked yet.
@@ -91,6 +93,7 @@ impl Feeds {
             rng: RefCell::new(rng),
             truth: Arc::clone(&world.truth),
             feeds: RefCell::default(),
+            undated: RefCell::default(),
             reached: RefCell::new(vec![Position::default(); 2]),
             restored: RefCell::default(),
             delivered: RefCell::default(),
@@ -159,11 +162,14 @@ impl Feeds {
         clients: &Clients,
         txns: Option<&Txns>,
     ) -> Result<(), Violation> {
-        let Shared { port, feeds, .. } = &*self.shared;
+        let Shared { port, feeds, undated, .. } = &*self.shared;
         for settings in world.hosts().filter_map(|host| world.settings(host)) {
-            let known = &settings.lock().feeds;
-            if known.revision > feeds.borrow().revision {
-                feeds.replace((**known).clone());
+            let known = settings.lock();
+            if known.feeds.revision > feeds.borrow().revision {
+                feeds.replace((*known.feeds).clone());
+            }
+            if known.revision > undated.borrow().0 {
+                undated.replace((known.revision, known.undated.clone()));
             }
         }
         while port.poll(world, &mut self.tasks).is_some() {}

@@ -102,14 +102,12 @@ async fn restore(
 ) -> backup::Result<()> {
     let retention = Retention { last_count: Some(1), ..Retention::default() };
     repository.prune(&repository.plan_pruning(retention, progress).await?).await?;
-    let Some(window) = repository.timeline(&repository.catalog(None).await?, Times::All).await?.windows.pop()
-    else {
-        return Ok(());
-    };
+    let mut windows = repository.timeline(&repository.catalog(None).await?, Times::All).await?.offered();
     // Nobody asks for a time that has not come yet.
-    let last = window.to.min(Moment(shared.port.time().0).wall());
-    for _ in (0..RESTORES_PER_LIFE).filter(|_| window.from <= last) {
-        let at = WallTime(shared.rng.borrow_mut().between(window.from.0, last.0));
+    let now = Moment(shared.port.time().0).wall();
+    windows.retain(|it| it.from <= now);
+    for window in windows.iter().cycle().take(RESTORES_PER_LIFE) {
+        let at = WallTime(shared.rng.borrow_mut().between(window.from.0, window.to.min(now).0));
         restore_at(shared, repository, at, progress).await?;
     }
     Ok(())
@@ -226,7 +224,7 @@ impl Source for Shared {
         let now = WallTime(self.port.time().0 / 1_000_000);
         // Such a backup differs most from any single moment.
         CreateOptions {
-            origin: Origin::default(),
+            origin: Origin { undated: self.undated.borrow().1.clone(), ..Origin::default() },
             now,
             guarantee: Guarantee::PerRegion,
             bytes_per_second: 0,
