@@ -54,7 +54,9 @@ pub enum Error {
     #[error("no backup with its changes covers that time")]
     NotCovered(Vec<Window>),
     /// Likewise.
-    #[error("timestamps do not tell that time, because the cluster's clock has jumped or placement was down")]
+    #[error(
+        "that time cannot be restored: the cluster's clock has jumped around it, placement was down, or a restore was under way"
+    )]
     Undated(Vec<Window>),
     #[error("no backup is intact")]
     NoSoundBackup,

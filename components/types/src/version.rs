@@ -172,7 +172,12 @@ impl Feature {
             | Feature::QuietHeartbeats
             | Feature::Feeds
             | Feature::DisputeRows => ClusterVersion(4),
-            Feature::Confirmations | Feature::RegionViews | Feature::ClosedRanges | Feature::UndatedTimes | Feature::ExpiryChanges | Feature::SettledDeletions => ClusterVersion(5),
+            Feature::Confirmations
+            | Feature::RegionViews
+            | Feature::ClosedRanges
+            | Feature::UndatedTimes
+            | Feature::ExpiryChanges
+            | Feature::SettledDeletions => ClusterVersion(5),
         }
     }
 }

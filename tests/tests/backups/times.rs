@@ -131,6 +131,23 @@ async fn every_offered_time_gives_a_state_of_that_time_after_restarts_wrong_cloc
     check_latest(&target, &place, &steps).await
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_time_of_an_earlier_restore_is_not_offered() -> Result<()> {
+    let cluster = filled(1).await?;
+    let place = repository_of(&cluster);
+    let mut follower = spawn(&format!("backup follow {place}"), &cluster_variable(&cluster))?;
+    await_saved(&place).await?;
+    let began_ms = now_ms();
+    cluster.sheaf(&format!("backup restore {place} --at latest --replace --yes"), 0).await?;
+    let ended_ms = now_ms();
+    follower.kill().await?;
+    cluster.sheaf(&format!("backup follow {place} --exit-after 2s"), 0).await?;
+    let [[_, from], [to, _]] = offered(&place).await?[..] else { anyhow::bail!("the times have no gap") };
+    ensure!(began_ms <= from && to <= ended_ms + CLOCK_ERROR_MS, "{from} to {to}");
+    cluster.sheaf(&format!("backup restore {place} --at {} --replace --yes", from.midpoint(to)), 4).await?;
+    Ok(())
+}
+
 /// The newest state needs no time of day.
 async fn check_latest(cluster: &Cluster, place: &str, steps: &[Step]) -> Result<()> {
     cluster.sheaf(&format!("backup restore {place} --at latest --replace --yes"), 0).await?;

@@ -1,4 +1,5 @@
-//! The times of day that timestamps do not tell, because the cluster's clock has jumped around them.
+//! The times of day that timestamps do not tell, because the cluster's clock has jumped around them. Those of an open restore count
+//! too: they have no state that clients could see.
 
 use crate::WallTime;
 
@@ -10,7 +11,7 @@ const SPANS_MAX: usize = 32;
 pub struct Undated(Vec<(WallTime, WallTime)>);
 
 impl Undated {
-    /// The end of a span while timestamps are ahead of the clock.
+    /// The end of a span that still lasts.
     pub const OPEN: WallTime = WallTime(u64::MAX);
 
     #[must_use]

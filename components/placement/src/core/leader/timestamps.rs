@@ -140,6 +140,8 @@ impl Timestamps {
         };
         let mut undated = settings.undated.clone();
         match self.tso.lead_ms(*now) {
+            // No client can see the partial data of a restore.
+            _ if settings.restore.is_some() => undated.add(now.wall, Undated::OPEN),
             0 => undated.close(now.wall),
             1..=TSO_WINDOW_MS => {}
             _ => undated.add(now.wall, Undated::OPEN),
