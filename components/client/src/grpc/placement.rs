@@ -36,6 +36,9 @@ const GREETING_TIMEOUT: Duration = Duration::from_secs(3);
 /// The wait for the other given addresses after the first answer. A later one of another cluster refuses each request.
 const SEEDS_WAIT: Duration = Duration::from_millis(100);
 
+/// The pause between the questions that look for a store of the majority. Usually the first has its answer by then.
+const QUESTIONS_PAUSE: Duration = Duration::from_millis(100);
+
 /// The interval at which a client learns new stores and addresses.
 const MEMBERS_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -257,16 +260,8 @@ impl Placement {
 
     /// Returns timestamps of the cluster, which no other caller gets.
     pub(super) async fn timestamps(&self, count: u32) -> Result<Range<u64>, String> {
-        let request = pdpb::TsoRequest { header: self.header(), count, dc_location: String::new() };
-        let response = self
-            .call(limits::PLACEMENT_TIMEOUT, |mut client| {
-                let requests = futures::stream::iter([request.clone()]);
-                async move {
-                    let answer = client.tso(requests).await?.into_inner().message().await?;
-                    answer.map(tonic::Response::new).ok_or_else(|| Status::unavailable("no timestamp came"))
-                }
-            })
-            .await?;
+        let response =
+            self.call(limits::PLACEMENT_TIMEOUT, |client| self.ask_timestamps(client, count)).await?;
         check_header(response.header)?;
         // The answer names the last timestamp of the batch.
         let last = response.timestamp.and_then(|last| {
@@ -275,6 +270,30 @@ impl Placement {
         });
         let end = last.ok_or("placement answers without a timestamp")? + 1;
         Ok(end.saturating_sub(count.into())..end)
+    }
+
+    /// Returns the first endpoint from this place on that gives a timestamp, which a store that is cut off from the majority cannot.
+    /// No question waits for the one before it, so dead and cut off stores cost little time, however many they are.
+    pub(super) async fn find_connected(&self, endpoints: &[String], first: usize) -> Option<usize> {
+        let ask = |(step, at): (u32, usize)| async move {
+            sleep(QUESTIONS_PAUSE * step).await;
+            let question = |channel| self.ask_timestamps(pd_client(channel), 1);
+            let response = self.call_at(&endpoints[at], GREETING_TIMEOUT, question).await.ok()?;
+            check_header(response.into_inner().header).ok().map(|_| at)
+        };
+        let places = (first..first + endpoints.len()).map(|at| at % endpoints.len());
+        let questions: FuturesUnordered<_> = (0..).zip(places).map(ask).collect();
+        questions.filter_map(std::future::ready).next().await
+    }
+
+    async fn ask_timestamps(
+        &self,
+        mut client: PdClient<Channel>,
+        count: u32,
+    ) -> Result<tonic::Response<pdpb::TsoResponse>, Status> {
+        let request = pdpb::TsoRequest { header: self.header(), count, dc_location: String::new() };
+        let answer = client.tso(futures::stream::iter([request])).await?.into_inner().message().await?;
+        answer.map(tonic::Response::new).ok_or_else(|| Status::unavailable("no timestamp came"))
     }
 
     /// Splits regions at these keys.

@@ -108,7 +108,7 @@ impl Watch {
     async fn receive(&mut self) -> Result<Changes, Status> {
         let stream = match &mut self.stream {
             Some(stream) => stream,
-            None => self.stream.insert(open(&self.driver, self.turn, self.request.clone()).await?),
+            None => self.stream.insert(open(&self.driver, &mut self.turn, self.request.clone()).await?),
         };
         let response =
             stream.message().await?.ok_or_else(|| Status::unavailable("the store has ended the watch"))?;
@@ -128,13 +128,18 @@ impl Watch {
     }
 }
 
+/// Opens a stream at the next store of the majority. One that is cut off would take seconds to fail, and a whole zone of them may
+/// come first. If there is no majority, any store says why.
 async fn open(
     driver: &Driver,
-    turn: usize,
+    turn: &mut usize,
     request: WatchRequest,
 ) -> Result<Streaming<WatchResponse>, Status> {
     let endpoints = driver.placement.endpoints();
-    let address = &endpoints[turn % endpoints.len()];
+    if endpoints.len() > 1 {
+        *turn = driver.placement.find_connected(&endpoints, *turn).await.unwrap_or(*turn);
+    }
+    let address = &endpoints[*turn % endpoints.len()];
     let limits = net::Limits { ping_interval: PING_INTERVAL, ..net::Limits::default() };
     let dialed = driver.options.credentials.dial(address, &limits).await;
     let (channel, _) = dialed.map_err(|error| Status::from_error(Box::new(error)))?;
