@@ -88,6 +88,12 @@ pub(crate) fn changed(
         return Err(Error::Invalid("feeds need cluster version 4: run `sheaf upgrade finalize`".to_owned()));
     }
     if let Some(change) = request.feeds {
+        // Stores learn from this refusal that a cursor is void.
+        if change.saved.as_ref().is_some_and(|feed| feed.id > old.feeds.revision) {
+            return Err(Error::Invalid(
+                "the cluster does not know this feed: a recovery has lost it".to_owned(),
+            ));
+        }
         *new.feeds = old.feeds.changed(*change, now).map_err(Error::Invalid)?;
     }
     let changes = [
