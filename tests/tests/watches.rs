@@ -4,13 +4,17 @@ use std::{collections::BTreeMap, fs, process::Stdio, time::Duration};
 
 use anyhow::{Context, Result, ensure};
 use client::{Bytes, Client, Cursor, Edit, KeyMode, KeyRange, Watch, WatchError};
-use proto::changes::{WatchRequest, changes_client::ChangesClient};
+use futures::future::try_join_all;
+use proto::changes::{WatchRequest, WatchResponse, changes_client::ChangesClient};
 use rustix::process::{Pid, Signal, kill_process};
 use script::by_tier;
 use serde_json::Value;
-use tests::{Cluster, Options, Verb, eventually, noise};
+use tests::{Cluster, Machines, Options, Verb, eventually, noise};
 use tokio::{io::AsyncReadExt, time::timeout};
-use tonic::transport::Endpoint;
+use tonic::{
+    Streaming,
+    transport::{Channel, Endpoint},
+};
 
 const TIMEOUT: Duration = Duration::from_secs(120);
 
@@ -59,6 +63,44 @@ impl Mirror {
     }
 }
 
+/// A consumer that shares its connection, and stays with its store.
+struct Resuming {
+    changes: ChangesClient<Channel>,
+    request: WatchRequest,
+    stream: Option<Streaming<WatchResponse>>,
+    break_count: usize,
+}
+
+impl Resuming {
+    fn new(changes: ChangesClient<Channel>, prefix: &str) -> Resuming {
+        Resuming { changes, request: request_for(prefix), stream: None, break_count: 0 }
+    }
+
+    /// Calls again after `UNAVAILABLE`, as the protocol demands. An overloaded machine causes it.
+    async fn next(&mut self) -> Result<WatchResponse> {
+        loop {
+            let stream = match &mut self.stream {
+                Some(stream) => stream,
+                None => self.stream.insert(self.changes.watch(self.request.clone()).await?.into_inner()),
+            };
+            match stream.message().await {
+                Ok(Some(response)) => {
+                    self.request.cursor.clone_from(&response.cursor);
+                    return Ok(response);
+                }
+                Err(status) if status.code() == tonic::Code::Unavailable => self.break_count += 1,
+                other => anyhow::bail!("the stream has ended: {other:?}"),
+            }
+            self.stream = None;
+        }
+    }
+}
+
+fn request_for(prefix: &str) -> WatchRequest {
+    let KeyRange { start_key, end_key } = KeyRange::with_prefix(prefix.as_bytes());
+    WatchRequest { start_key, end_key, ..WatchRequest::default() }
+}
+
 async fn next_edits(watch: &mut Watch) -> Result<Vec<Edit>> {
     for _ in 0..1_000 {
         let changes = watch.next().await?.changes;
@@ -67,6 +109,28 @@ async fn next_edits(watch: &mut Watch) -> Result<Vec<Edit>> {
         }
     }
     anyhow::bail!("no change comes")
+}
+
+/// Connects from a loopback address of its own, with a window that a consumer soon fills.
+async fn connect_from(host: u8, address: &str) -> Result<ChangesClient<Channel>> {
+    let endpoint = Endpoint::new(format!("http://{address}"))?.initial_stream_window_size(64 << 10);
+    Ok(ChangesClient::new(endpoint.local_address(Some([127, 0, 1, host].into())).connect().await?))
+}
+
+/// Begins a watch that does not reconnect.
+async fn stream_of(mut changes: ChangesClient<Channel>, prefix: &str) -> Result<Streaming<WatchResponse>> {
+    let mut stream = changes.watch(request_for(prefix)).await?.into_inner();
+    ensure!(stream.message().await?.is_some(), "the stream has ended");
+    Ok(stream)
+}
+
+async fn next_keys(stream: &mut Streaming<WatchResponse>, count: usize) -> Result<Vec<Bytes>> {
+    let mut keys = Vec::new();
+    while keys.len() < count {
+        let Some(response) = stream.message().await? else { anyhow::bail!("the stream has ended") };
+        keys.extend(response.changes.into_iter().map(|change| change.key));
+    }
+    Ok(keys)
 }
 
 /// Runs `key watch` up to the present, and returns its lines.
@@ -203,12 +267,12 @@ async fn consumers_that_read_nothing_hold_up_no_write_and_no_other_watch() -> Re
             Ok(stream) => streams.push(stream),
             Err(status) => break status,
         }
-        ensure!(streams.len() <= 256, "there is no limit");
+        ensure!(streams.len() <= 512, "there is no limit");
         if streams.len() % 64 == 0 {
             changes = ChangesClient::new(endpoint.connect().await?);
         }
     };
-    ensure!(refusal.message().contains("256 of one caller"), "{refusal}");
+    ensure!(refusal.message().contains("512 of one caller"), "{refusal}");
     streams.truncate(by_tier(32, 250));
     for number in 0..by_tier(100, 1_000) {
         client.put(format!("key-{}", number % 10), noise(number, 200_000)).await?;
@@ -231,5 +295,114 @@ async fn consumers_that_read_nothing_hold_up_no_write_and_no_other_watch() -> Re
         watches.push(watch);
     }
     ensure!(cluster.peak_memory_bytes()? < 512 << 20);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn slow_consumers_of_many_hosts_break_no_stream_and_lose_nothing() -> Result<()> {
+    let configuration = "memory_limit = \"128MiB\"\n".to_owned();
+    let cluster = Cluster::start(Options { stores: 1, configuration, ..Options::default() }).await?;
+    cluster.sheaf("feed create all --yes", 0).await?;
+    let (client, address, mut slow) = (cluster.client().await?, &cluster.addresses()[0], Vec::new());
+    for number in 0..96 {
+        slow.push(stream_of(connect_from(1 + number % 6, address).await?, "bulk/").await?);
+    }
+    let mut fast = stream_of(connect_from(7, address).await?, "conf/").await?;
+    let keys = Vec::from_iter((0..20).map(|number| Bytes::from(format!("bulk/{number:02}"))));
+    client.batch_put(keys.iter().map(|key| (key.clone(), noise(0, 100_000)))).await?;
+    for (number, bytes) in [1, 500_000].repeat(5).into_iter().enumerate() {
+        let key = format!("conf/{number}");
+        client.put(key.clone(), noise(1, bytes)).await?;
+        assert_eq!(timeout(TIMEOUT, next_keys(&mut fast, 1)).await??, [key]);
+        assert_eq!(client.scan(KeyRange::with_prefix(b"bulk/"), 10).await?.len(), 10);
+    }
+    let all =
+        timeout(TIMEOUT, try_join_all(slow.iter_mut().map(|stream| next_keys(stream, keys.len())))).await??;
+    for mut got in all {
+        got.sort();
+        assert_eq!(got, keys);
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn two_thousand_watchers_each_get_their_own_change() -> Result<()> {
+    let configuration = "memory_limit = \"512MiB\"\n".to_owned();
+    let cluster = Cluster::start(Options { configuration, ..Options::default() }).await?;
+    cluster.whole(3).await?;
+    cluster.sheaf("feed create all --yes", 0).await?;
+    let (client, mut watchers) = (cluster.client().await?, Vec::new());
+    let prefixes = Vec::from_iter((0..2_000).map(|number| format!("tenant-{number:04}/")));
+    cluster.split_at(&[&prefixes[700], &prefixes[1_400]]).await?;
+    let before_bytes = cluster.peak_memory_bytes()?;
+    for (address, prefixes) in cluster.addresses().iter().cycle().zip(prefixes.chunks(100)) {
+        let changes = connect_from(1, address).await?;
+        let mut new = Vec::from_iter(prefixes.iter().map(|prefix| Resuming::new(changes.clone(), prefix)));
+        timeout(TIMEOUT, try_join_all(new.iter_mut().map(Resuming::next))).await??;
+        watchers.extend(new);
+    }
+    let keys = Vec::from_iter(prefixes.iter().map(|prefix| format!("{prefix}key")));
+    let pairs = || keys.iter().map(|key| (key.clone(), "value"));
+    eventually("the write", TIMEOUT, async || Ok(client.batch_put(pairs()).await?)).await?;
+    let firsts = watchers.iter_mut().map(async |watcher| {
+        loop {
+            if let Some(change) = watcher.next().await?.changes.pop() {
+                return anyhow::Ok(change.key);
+            }
+        }
+    });
+    assert_eq!(timeout(TIMEOUT, try_join_all(firsts)).await??, keys);
+    println!("{} streams broke", watchers.iter().map(|it| it.break_count).sum::<usize>());
+    println!(
+        "peak memory: {} MiB, and {} MiB before",
+        cluster.peak_memory_bytes()? >> 20,
+        before_bytes >> 20
+    );
+    Ok(())
+}
+
+#[test]
+fn a_new_watch_passes_the_stores_that_are_cut_off() -> Result<()> {
+    Machines::run(6, async |machines| {
+        let mut cluster = Cluster::start(Options { stores: 3, ..machines.options() }).await?;
+        cluster.whole(3).await?;
+        cluster.set_balancing(false).await?;
+        cluster.sheaf("feed create all --yes", 0).await?;
+        for _ in 0..3 {
+            let at = cluster.add_store()?;
+            eventually("the store to join", TIMEOUT, async || cluster.store_id(at).await.map(drop)).await?;
+        }
+        let cursor = cluster.client().await?.watch(KeyRange::ALL, None).next().await?.cursor;
+        let addresses = Vec::from_iter(cluster.addresses().into_iter().rev());
+        let options =
+            client::Options { credentials: client::Credentials::Insecure, ..client::Options::default() };
+        let client = Client::connect_with(&addresses, options).await?;
+        client.put("key", "value").await?;
+        for (near, far) in (0..3).flat_map(|near| (3..6).map(move |far| (near, far))) {
+            machines.set_blocked(near, far, true)?;
+            machines.set_blocked(far, near, true)?;
+        }
+        assert_eq!(next_edits(&mut client.watch(KeyRange::ALL, Some(cursor))).await?.len(), 1);
+        Ok(())
+    })
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_cursor_is_void_after_a_recovery_whose_survivor_never_knew_the_feed() -> Result<()> {
+    let mut cluster = Cluster::start(Options::default()).await?;
+    cluster.whole(3).await?;
+    cluster.kill(2)?;
+    eventually("the feed", TIMEOUT, async || cluster.sheaf("feed create all --yes", 0).await.map(drop))
+        .await?;
+    let cursor = cluster.client().await?.watch(KeyRange::ALL, None).next().await?.cursor;
+    cluster.kill(0)?;
+    cluster.kill(1)?;
+    cluster.spawn(2)?;
+    let file = cluster.folder().join("plan.json").display().to_string();
+    let plan = format!("recover plan --out {file}");
+    eventually("ten seconds of silence", TIMEOUT, async || cluster.sheaf(&plan, 0).await.map(drop)).await?;
+    cluster.sheaf(&format!("recover apply {file} --yes"), 0).await?;
+    let resumed = cluster.client().await?.watch(KeyRange::ALL, Some(cursor)).next().await;
+    ensure!(matches!(resumed, Err(WatchError::FellBehind(_))), "{resumed:?}");
     Ok(())
 }

@@ -103,6 +103,7 @@ pub use health::state::{
     own::{LaneDelay, StoreCondition},
     witness::accept_lost_writes,
 };
+pub use journal::JournalUse;
 pub use ledger::{Account, Ledger, Reservation};
 pub use load::{LoadMeter, RegionLoad};
 pub use mail::Unreachable;

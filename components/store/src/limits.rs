@@ -746,7 +746,7 @@ pub(crate) const SURVEYED_ANCHORS_PER_SECOND: usize = 256;
 /// The regions to which one look proposes the list of feeds. Each of them wakes.
 pub(crate) const FEED_PROPOSALS_MAX: usize = 2_048;
 
-/// The most bytes in a region's journal, so that its snapshots still end ...
+/// The most bytes in a region's journal, unless a watch is held back, so that its snapshots stay short ...
 pub(crate) const JOURNAL_BYTES_MAX: u64 = 256 << 20;
 /// ... and the part of a store's space that all journals may take.
 pub(crate) const JOURNALS_DISK_PART: u64 = 10;
@@ -775,5 +775,18 @@ pub(crate) const BACKLOGS_LEDGER_PART: u64 = 16;
 /// ... and the time for which they wait for the next call.
 pub(crate) const BACKLOG_LIFE: Duration = Duration::from_secs(10);
 
-/// The calls that wait for a change. Each apply round with changes passes over them.
-pub(crate) const JOURNAL_WAITERS_MAX: usize = 4_096;
+/// The calls that wait for a change, and the key ranges of which a store notes the changes. They come from the watches of all stores.
+pub(crate) const JOURNAL_WAITERS_MAX: usize = 16_384;
+/// The interval at which the store passes over them, and ends waits. The rounds of idle watches then share their confirmations.
+pub(crate) const WATCHED_SWEEP_INTERVAL: Duration = Duration::from_millis(100);
+/// The time for which it keeps such a range after the last call.
+pub(crate) const WATCHED_LIFE: Duration = Duration::from_secs(10);
+
+/// The least time for which a store keeps rows for a watch that is held back. It outlasts the watch's move to another store.
+pub(crate) const HOLD_LIFE_MIN: Duration = Duration::from_secs(30);
+/// The time for which it keeps all rows after its start. Consumers are back by then.
+pub(crate) const HOLD_AFTER_START: Duration = Duration::from_mins(2);
+/// The time after its last call for which a watch counts as held back.
+pub(crate) const HOLD_REPORTED_FOR: Duration = Duration::from_secs(10);
+/// The holds that a store tells apart. Further ones are joined, and so keep some rows for longer.
+pub(crate) const HOLDS_MAX: usize = 16;

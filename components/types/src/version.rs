@@ -113,6 +113,8 @@ pub enum Feature {
     QuietHeartbeats,
     /// Feeds and the setting `change_life`, the journals of regions, and the changes in a repository of backups.
     Feeds,
+    /// The calls with which a watch reads from followers and holds rows back, and the journals in a store's vitals.
+    JournalHolds,
     /// The questions by which stores confirm their support for waiting reads.
     Confirmations,
     /// The deletions that the removal of expired values writes into a journal.
@@ -172,12 +174,7 @@ impl Feature {
             | Feature::QuietHeartbeats
             | Feature::Feeds
             | Feature::DisputeRows => ClusterVersion(4),
-            Feature::Confirmations
-            | Feature::RegionViews
-            | Feature::ClosedRanges
-            | Feature::UndatedTimes
-            | Feature::ExpiryChanges
-            | Feature::SettledDeletions => ClusterVersion(5),
+            Feature::Confirmations | Feature::RegionViews | Feature::ClosedRanges | Feature::UndatedTimes | Feature::ExpiryChanges | Feature::SettledDeletions | Feature::JournalHolds => ClusterVersion(5),
         }
     }
 }

@@ -119,7 +119,7 @@ mod tests {
             Ok(JournalAnswer { covered: covered.collect(), ..JournalAnswer::default() })
         }
 
-        async fn room(&self) -> Result<(), String> {
+        async fn room(&self, _: usize) -> ((), usize) {
             unreachable!()
         }
 

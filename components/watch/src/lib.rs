@@ -12,12 +12,13 @@
 
 mod cover;
 pub mod limits;
+mod recall;
 
 use std::{collections::BTreeSet, pin::pin, time::Duration};
 
 use futures::{
     StreamExt,
-    future::{ready, select},
+    future::{Either, join_all, ready, select},
     stream::FuturesUnordered,
 };
 use types::{
@@ -28,7 +29,11 @@ use types::{
 
 use self::{
     cover::cover,
-    limits::{AWAIT_MAX, CHANGE_PAUSE, PAGE_BYTES, RETRY_PAUSE, ROUND_PAUSE, ROUND_PAUSE_MAX, STALL_MAX},
+    limits::{
+        AWAIT_MAX, CHANGE_PAUSE, HOLD_INTERVAL, PAGE_BYTES, RETRY_PAUSE, ROUND_PAUSE, ROUND_PAUSE_MAX,
+        STALL_MAX,
+    },
+    recall::recall,
 };
 
 /// The stores of a cluster, and the time.
@@ -48,7 +53,8 @@ pub trait Stores {
         call: JournalCall,
     ) -> impl Future<Output = Result<JournalAnswer, String>>;
 
-    fn room(&self) -> impl Future<Output = Result<Self::Room, String>>;
+    /// Waits for the room of a page. Returns it with the size of that page, which is less than `wanted_bytes` if memory is short.
+    fn room(&self, wanted_bytes: usize) -> impl Future<Output = (Self::Room, usize)>;
 
     fn now(&self) -> Instant;
 
@@ -69,14 +75,47 @@ pub struct Watcher {
     /// The time that the last `Resolve` has taken, and the number of changes since.
     took: Duration,
     change_count: usize,
+    /// The distance of `resolved` from its timestamp, and the time from which the stores are told of a large one again.
+    lag: Duration,
+    next_hold: Instant,
+    page_bytes: usize,
 }
 
 impl Watcher {
     /// Returns a watch of stored keys, which lie in the feed.
     #[must_use]
     pub fn new(feed_id: u64, keys: KeyRange, after: Option<Position>) -> Watcher {
-        let (resolved, newest, leaders, took, change_count) = Default::default();
-        Watcher { feed_id, keys, after, resolved, newest, leaders, took, change_count }
+        let (resolved, newest, leaders, took, change_count, lag, next_hold) = Default::default();
+        let page_bytes = PAGE_BYTES;
+        Watcher {
+            feed_id,
+            keys,
+            after,
+            resolved,
+            newest,
+            leaders,
+            took,
+            change_count,
+            lag,
+            next_hold,
+            page_bytes,
+        }
+    }
+
+    /// Bounds the rows of the next answers. An answer has at least one row, and never more than [`PAGE_BYTES`] of them.
+    pub fn limit_pages(&mut self, bytes_max: usize) {
+        self.page_bytes = bytes_max.min(PAGE_BYTES);
+    }
+
+    /// Returns the position up to which all changes are delivered.
+    #[must_use]
+    pub fn position(&self) -> Option<Position> {
+        self.after
+    }
+
+    /// Goes back to an earlier [position](Watcher::position), because the caller has dropped the changes since.
+    pub fn rewind(&mut self, after: Option<Position>) {
+        self.after = self.after.min(after);
     }
 
     /// Returns the next changes, and the position after them. A watch without a position first returns the one at which it begins.
@@ -87,7 +126,7 @@ impl Watcher {
             Some(after) => {
                 if self.resolved <= after {
                     self.rest(stores, after).await;
-                    self.resolve_beyond(stores, after).await?;
+                    self.resolve_or_hold(stores, after).await?;
                 }
                 if self.newest > after {
                     self.read(stores, after).await?
@@ -130,6 +169,25 @@ impl Watcher {
         }
     }
 
+    /// Tells all stores meanwhile if the watch is held back. They would otherwise trim changes that no consumer could get yet.
+    async fn resolve_or_hold(&mut self, stores: &impl Stores, after: Position) -> Result<(), WatchError> {
+        let call = self.call(JournalStep::Hold, after, after);
+        let holding = async {
+            loop {
+                stores.sleep(HOLD_INTERVAL).await;
+                hold(stores, &call).await;
+            }
+        };
+        let Either::Left((result, _)) = select(pin!(self.resolve_beyond(stores, after)), pin!(holding)).await;
+        result?;
+        // Behind long transactions that overlap, a watch moves on all the time, and still lags.
+        if self.lag > HOLD_INTERVAL && self.next_hold <= stores.now() {
+            hold(stores, &JournalCall { after: self.resolved, ..call }).await;
+            self.next_hold = stores.now() + HOLD_INTERVAL;
+        }
+        Ok(())
+    }
+
     async fn resolve_beyond(&mut self, stores: &impl Stores, after: Position) -> Result<(), WatchError> {
         let (deadline, mut pause) = (stores.now() + STALL_MAX, ROUND_PAUSE);
         loop {
@@ -156,7 +214,7 @@ impl Watcher {
         ts: Timestamp,
         deadline: Instant,
     ) -> Result<Timestamp, WatchError> {
-        let call = self.call(JournalStep::Resolve, Position::default(), Position::end_of(ts));
+        let call = self.call(JournalStep::Resolve, self.after.unwrap_or_default(), Position::end_of(ts));
         let (began, mut least, mut newest) =
             (stores.now(), (call.upto, Timestamp::ZERO), Position::default());
         let take = |answer: JournalAnswer| {
@@ -165,6 +223,7 @@ impl Watcher {
         };
         self.leaders = cover(stores, &self.leaders, call, deadline, take).await?;
         (self.resolved, self.newest, self.took) = (least.0, newest, stores.now().since(began));
+        self.lag = Duration::from_millis(ts.time().0.saturating_sub(least.0.ts.time().0));
         Ok(least.1)
     }
 
@@ -173,16 +232,24 @@ impl Watcher {
         stores: &impl Stores,
         after: Position,
     ) -> Result<(Vec<Change>, Position), WatchError> {
-        let _room = stores.room().await.map_err(WatchError::Unavailable)?;
-        let (mut page, mut floor) = (RowPage::new(self.resolved, PAGE_BYTES), Position::default());
-        let take = |answer: JournalAnswer| {
-            floor = floor.max(answer.floor);
+        let (_room, page_bytes) = stores.room(self.page_bytes).await;
+        let mut page = RowPage::new(self.resolved, page_bytes);
+        let mut fill = |answer: JournalAnswer| {
             page.end_at(answer.upto);
             answer.rows.into_iter().for_each(|row| page.insert(row));
         };
-        let call = self.call(JournalStep::Read, after, self.resolved);
-        self.leaders = cover(stores, &self.leaders, call, stores.now() + STALL_MAX, take).await?;
-        if floor > after {
+        let (mut floor, mut trimmed, mut is_gone) = (Position::default(), Vec::new(), false);
+        let take = |mut answer: JournalAnswer| {
+            floor = floor.max(answer.floor);
+            // Below cluster version 5 a leader names no other replicas.
+            is_gone |= answer.floor > after && answer.trimmed.is_empty();
+            trimmed.append(&mut answer.trimmed);
+            fill(answer);
+        };
+        let bytes_max = (page_bytes / self.leaders.len().max(1)) as u64;
+        let call = JournalCall { bytes_max, ..self.call(JournalStep::Read, after, self.resolved) };
+        self.leaders = cover(stores, &self.leaders, call.clone(), stores.now() + STALL_MAX, take).await?;
+        if is_gone || !recall(stores, call, trimmed, fill).await? {
             return Err(WatchError::FellBehind(format!(
                 "the watch has fallen behind: its cursor is at timestamp {}, and changes up to {} are no longer kept",
                 after.ts, floor.ts
@@ -195,17 +262,24 @@ impl Watcher {
     }
 
     fn call(&self, step: JournalStep, after: Position, upto: Position) -> JournalCall {
-        let (feed_id, bytes_max) = (self.feed_id, (PAGE_BYTES / self.leaders.len().max(1)) as u64);
+        let (feed_id, keys) = (self.feed_id, self.keys.clone());
         JournalCall {
             step,
             feed_id,
-            keys: self.keys.clone(),
-            part: self.keys.clone(),
+            part: keys.clone(),
+            keys,
             after,
             upto,
-            bytes_max,
+            bytes_max: 0,
+            trimmed: Vec::new(),
         }
     }
+}
+
+/// Sends a `Hold` to all stores, because a follower may lead by the time at which the watch goes on.
+async fn hold(stores: &impl Stores, call: &JournalCall) {
+    let calls = join_all(stores.ids().into_iter().map(|id| stores.ask(id, call.clone())));
+    select(calls, pin!(stores.sleep(HOLD_INTERVAL))).await;
 }
 
 fn no_timestamp(cause: impl std::fmt::Display) -> WatchError {

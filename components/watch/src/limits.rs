@@ -22,6 +22,12 @@ pub(crate) const RETRY_PAUSE_MAX: Duration = Duration::from_millis(400);
 /// this time once.
 pub(crate) const LEADER_WAIT_MAX: Duration = Duration::from_secs(1);
 
+/// The lag from which a watch counts as held back, and the interval at which it tells the stores. The shortest `change_life` is 5 s.
+pub(crate) const HOLD_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The regions in one `Recall`, whose request must stay below 128 KiB.
+pub(crate) const RECALLED_REGIONS_MAX: usize = 1_024;
+
 /// The least pause between two rounds ...
 pub(crate) const ROUND_PAUSE: Duration = Duration::from_millis(2);
 /// ... and the pause for each change of the last round, up to a limit. Under load, rounds are then few and large.

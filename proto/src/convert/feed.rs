@@ -4,7 +4,7 @@ use types::{
     KeyRange, WallTime,
     feed::{
         Change, Changes, Edit, Feed, Feeds, FeedsChange, JournalAnswer, JournalCall, JournalStep, Position,
-        Row,
+        Row, TrimmedRegion,
     },
     txn::Timestamp,
 };
@@ -21,13 +21,14 @@ messages! {
     Feeds => vocabulary::Feeds { revision, list }
     Position => vocabulary::ChangePosition { ts, version, region_id, index, part }
     FeedsChange => placement::FeedsChange { created, dropped_ids, saved }
-    JournalCall => admin::JournalCall { step, feed_id, keys, part, after, upto, bytes_max }
-    JournalAnswer => admin::JournalAnswer { covered, upto, newest, lock_ts, floor, origin_key, rows }
+    JournalCall => admin::JournalCall { step, feed_id, keys, part, after, upto, bytes_max, trimmed }
+    JournalAnswer => admin::JournalAnswer { covered, upto, newest, lock_ts, floor, origin_key, rows, trimmed, recalled_ids }
+    TrimmedRegion => admin::TrimmedRegion { region_id, version, index, store_ids }
     Row => admin::JournalRow { position, bytes as changes }
 }
 
 enums! {
-    JournalStep => admin::journal_call::Step { Await as Await, Resolve as Resolve, Read as Read }
+    JournalStep => admin::journal_call::Step { Await as Await, Resolve as Resolve, Read as Read, Recall as Recall, Hold as Hold }
 }
 
 impl From<Changes> for wire::WatchResponse {

@@ -25,6 +25,12 @@ pub(crate) struct Unbuffered(Arc<Mutex<Body>>);
 /// A message as it is on the wire.
 pub(crate) struct Encoded(Bytes);
 
+/// A message, and something that lives as long.
+struct Holding<T> {
+    bytes: Bytes,
+    _held: T,
+}
+
 /// `None` after the trailers.
 struct Frames(Option<BoxStream<'static, Result<Encoded, Status>>>);
 
@@ -67,6 +73,21 @@ impl Encoded {
             bytes.reserve_exact(message.encoded_len());
             message.encode_raw(bytes);
         })
+    }
+
+    pub(crate) fn size_bytes(&self) -> usize {
+        self.0.len()
+    }
+
+    /// Keeps something until the message has left for the network, or its stream has ended.
+    pub(crate) fn holding(self, held: impl Send + 'static) -> Encoded {
+        Encoded(Bytes::from_owner(Holding { bytes: self.0, _held: held }))
+    }
+}
+
+impl<T> AsRef<[u8]> for Holding<T> {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
     }
 }
 

@@ -113,6 +113,7 @@ pub(crate) fn vitals(state: &State, running: &Running, request: VitalsRequest) -
             .collect(),
         certificate,
         connections,
+        journals: journal_use(&running.store),
         applied_index: running.store.region(RegionId(request.region_id)).map(|region| region.applied.index.0),
         metrics,
         store: Some(state.record(running.ident.store_id, running.ident.incarnation, 0).into()),
@@ -131,6 +132,13 @@ pub(crate) fn vitals(state: &State, running: &Running, request: VitalsRequest) -
         callers: if request.has_callers { state.access.seen_names() } else { Vec::new() },
         ..Vitals::default()
     }
+}
+
+fn journal_use(store: &store::Store) -> Option<proto::admin::JournalUse> {
+    let store::JournalUse { size_bytes, budget_bytes, span, held_for } = store.journal_use();
+    let [span_millis, held_millis] = [span, held_for].map(proto::convert::Field::into_wire);
+    let usage = proto::admin::JournalUse { size_bytes, budget_bytes, span_millis, held_millis };
+    store.cluster_version().has(types::Feature::JournalHolds).then_some(usage)
 }
 
 fn delay_of(delay: store::LaneDelay) -> proto::admin::LaneDelay {

@@ -96,12 +96,31 @@ pub(crate) const FENCE_REPORT_INTERVAL: Duration = Duration::from_secs(10);
 /// The longest wait for the next fence of those that a store has begun.
 pub(crate) const FENCE_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The watches that one store serves, and those of one certificate name or, without TLS, of one host.
-pub(crate) const WATCHES_MAX: usize = 1_024;
-pub(crate) const CALLER_WATCHES_MAX: usize = 256;
+/// The watches that one store serves: one for each such part of `memory_limit`, within these bounds ...
+pub(crate) const LEDGER_BYTES_PER_WATCH: u64 = 128 << 10;
+pub(crate) const WATCHES_MIN: u64 = 1_024;
+pub(crate) const WATCHES_MAX: u64 = 4_096;
+/// ... and the part of them that one certificate name or, without TLS, one host may have.
+pub(crate) const CALLER_WATCHES_PART: u64 = 4;
 
-/// The watches that gather a page at a time.
+/// The watches that gather a page at a time ...
 pub(crate) const WATCH_PAGES_MAX: usize = 8;
+/// ... and the page that they gather even without a reservation, so that full answers of scans stop no watch.
+pub(crate) const WATCH_PAGE_BYTES_MIN: usize = 16 << 10;
+
+/// The part of `memory_limit` that all watches divide evenly for their unsent responses. Larger responses have up to four times
+/// as much. Together that leaves over a third of the answers' memory to gets and scans.
+pub(crate) const WATCH_SHARES_PART: u64 = 32;
+
+/// The time for a response to leave from which its consumer counts as slow, and the time for which it then does.
+pub(crate) const WATCH_SLOW_AFTER: Duration = Duration::from_secs(1);
+pub(crate) const WATCH_SLOW_FOR: Duration = Duration::from_secs(30);
+
+/// The time for which one hold at a store serves all watches of this store with later cursors.
+pub(crate) const WATCH_HOLD_PAUSE: Duration = Duration::from_millis(500);
+
+/// The pause before a watch looks for the memory of a response again.
+pub(crate) const WATCH_MEMORY_PAUSE: Duration = Duration::from_millis(100);
 
 /// The most bytes of a watch's request, and of a call between stores for it: a few keys.
 pub(crate) const WATCH_REQUEST_BYTES_MAX: usize = 16 << 10;

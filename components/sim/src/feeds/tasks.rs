@@ -197,8 +197,8 @@ impl watch::Stores for Shared {
         }
     }
 
-    fn room(&self) -> impl Future<Output = Result<(), String>> {
-        ready(Ok(()))
+    fn room(&self, wanted_bytes: usize) -> impl Future<Output = ((), usize)> {
+        ready(((), wanted_bytes))
     }
 
     fn now(&self) -> Instant {

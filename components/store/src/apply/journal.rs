@@ -1,13 +1,16 @@
 //! A region's journal, as its applier writes and trims it.
 
-use std::sync::Arc;
+use std::sync::{Arc, atomic::Ordering};
 
 use engine::KvEngine;
 use kv::journal::{Capture, Head, Trim};
-use types::{RegionId, feed::Feeds};
+use types::{
+    RegionId,
+    feed::{Feeds, Position},
+};
 
 use super::{Applier, ApplyWorker, effects::Effects};
-use crate::journal::JournalState;
+use crate::journal::{JournalState, Journals, Waiter};
 
 pub(super) struct Journal {
     state: Arc<JournalState>,
@@ -25,6 +28,15 @@ impl Applier {
         self.view.update(|view| view.journal.clone_from(&state));
         self.journal = state.map(|state| Box::new(Journal { state, head: None }));
         Ok(())
+    }
+
+    /// Reports the rows that the replica has at its opening. Unreadable heads may hide any.
+    pub(super) fn report_journal(&self, engine: &dyn KvEngine, journals: &Journals) {
+        let Some(journal) = &self.journal else { return };
+        let newest = Head::all_in(&self.region.range, &*engine.snapshot()).map_or(Position::MAX, |heads| {
+            heads.iter().map(|head| head.newest).fold(journal.state.newest_elsewhere(), Ord::max)
+        });
+        journals.watched.lock().on_open(newest);
     }
 
     /// Begins to capture the changes of an entry, if the region has keys of a feed.
@@ -101,6 +113,18 @@ impl Applier {
 }
 
 impl ApplyWorker {
+    /// Reports the rows of the round before they are written. Returns the calls to answer afterwards.
+    pub(super) fn report_journal_rows(&mut self) -> Vec<Waiter> {
+        let (lasts, journals) = (std::mem::take(&mut self.effects.journal_rows), &self.parts.journals);
+        if lasts.is_empty() {
+            return Vec::new();
+        }
+        journals
+            .new_bytes
+            .fetch_add(std::mem::take(&mut self.effects.journal_bytes) as u64, Ordering::Relaxed);
+        journals.watched.lock().on_batch(&lasts, self.round.batch())
+    }
+
     pub(super) fn trim(&mut self, trims: Vec<(RegionId, Trim)>) {
         // In a batch of their own, because a range deletion slows the reads of all commands in its round.
         self.commit();

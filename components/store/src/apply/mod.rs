@@ -37,7 +37,7 @@ use crate::{
     error::Error,
     health::state::own::OwnHealth,
     isolate::Isolator,
-    journal::Journals,
+    journal::{Journals, Waiter},
     ledger::Ledger,
     load::Loads,
     mail::{AppliedNotice, ApplyMail, CommittedEntries, JournalMail, OperationMail, RaftMail},
@@ -218,6 +218,7 @@ impl ApplyWorker {
         match loaded {
             Ok(applier) => {
                 self.effects.has_new_journal |= applier.journal.is_some();
+                applier.report_journal(&*self.parts.kv, &self.parts.journals);
                 self.regions.insert(region_id, Box::new(applier));
             }
             Err(error) => self.fail(region_id, "load the rows", &error),
@@ -238,6 +239,7 @@ impl ApplyWorker {
 
     /// Ends a round: one write, then everything that depends on it.
     pub(crate) fn commit(&mut self) {
+        let waiters = self.report_journal_rows();
         // 2. The position of each region goes into the same batch as its data.
         for region_id in &self.effects.dirty {
             if let Some(applier) = self.regions.get(region_id) {
@@ -279,8 +281,7 @@ impl ApplyWorker {
         }
         // 5. Answers.
         self.effects.claims.clear();
-        let journal_bytes = std::mem::take(&mut self.effects.journal_bytes);
-        self.parts.journals.on_written(&std::mem::take(&mut self.effects.journal_rows), journal_bytes);
+        waiters.into_iter().for_each(Waiter::wake);
         let applied = self.parts.clock.monotonic();
         for (times, count) in std::mem::take(&mut self.effects.timed) {
             self.parts.stages.record(times, applied, count);

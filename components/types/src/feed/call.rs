@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, fmt};
 use bytes::Bytes;
 
 use super::{Change, Position};
-use crate::{KeyRange, txn::Timestamp};
+use crate::{Index, KeyRange, RegionId, StoreId, txn::Timestamp};
 
 /// A question to a store about the regions that it leads.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -19,6 +19,8 @@ pub struct JournalCall {
     pub after: Position,
     pub upto: Position,
     pub bytes_max: u64,
+    /// For `Recall`: the regions that are asked.
+    pub trimmed: Vec<TrimmedRegion>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,6 +31,21 @@ pub enum JournalStep {
     Resolve,
     /// Reads the first rows after `after` and up to `upto`, which is resolved for all watched keys.
     Read,
+    /// Reads like `Read`, from replicas that need not lead.
+    Recall,
+    /// Keeps the rows after `after` for a while, because the watch is held back. The answer is empty.
+    Hold,
+}
+
+/// A region whose leader has trimmed rows that a watch needs. Each replica trims by itself, so another may still have them.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct TrimmedRegion {
+    pub region_id: RegionId,
+    /// A replica with this epoch version that has applied this index has written all rows that the leader has.
+    pub version: u64,
+    pub index: Index,
+    /// The stores of the other healthy voters.
+    pub store_ids: Vec<StoreId>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -46,6 +63,10 @@ pub struct JournalAnswer {
     /// After `Read`: the regions from this key on may have further rows, from before a split.
     pub origin_key: Option<Bytes>,
     pub rows: Vec<Row>,
+    /// After `Read` and `Recall`: the regions whose floor here lies after the cursor. `rows` has none of theirs.
+    pub trimmed: Vec<TrimmedRegion>,
+    /// After `Recall`: the regions that were read.
+    pub recalled_ids: Vec<RegionId>,
 }
 
 /// Changes of one log entry with one timestamp.

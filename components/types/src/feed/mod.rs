@@ -11,7 +11,7 @@ mod undated;
 use std::time::Duration;
 
 pub use self::{
-    call::{JournalAnswer, JournalCall, JournalStep, Row, RowPage},
+    call::{JournalAnswer, JournalCall, JournalStep, Row, RowPage, TrimmedRegion},
     change::{Change, Changes, Edit},
     position::{Cursor, Position},
     undated::Undated,

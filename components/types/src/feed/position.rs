@@ -32,6 +32,9 @@ pub struct Cursor {
 impl Position {
     pub const BYTES: usize = 40;
 
+    /// The position after all others.
+    pub const MAX: Position = Position::of([u64::MAX; 5]);
+
     /// Returns the position after all changes up to a timestamp.
     #[must_use]
     pub fn end_of(ts: Timestamp) -> Position {
@@ -63,7 +66,7 @@ impl Position {
         }
     }
 
-    fn of([ts, version, region_id, index, part]: [u64; 5]) -> Position {
+    const fn of([ts, version, region_id, index, part]: [u64; 5]) -> Position {
         Position { ts: Timestamp(ts), version, region_id, index, part }
     }
 

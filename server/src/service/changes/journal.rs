@@ -10,14 +10,16 @@ use store::{Account, Reservation, Responder};
 use tokio::sync::{OnceCell, OwnedSemaphorePermit, Semaphore, oneshot};
 use tonic::{Request, Response, Status, transport::Channel};
 use types::{
-    Instant, OtherCluster, StoreId,
-    feed::{JournalAnswer, JournalCall},
+    Feature, Instant, OtherCluster, StoreId,
+    feed::{JournalAnswer, JournalCall, JournalStep, Position},
     txn::Timestamp,
 };
-use watch::limits::{PAGE_BYTES, STALL_MAX};
 
 use crate::{
-    service::{limits::WATCH_PAGES_MAX, status::Reply},
+    service::{
+        limits::{WATCH_HOLD_PAUSE, WATCH_PAGE_BYTES_MIN, WATCH_PAGES_MAX},
+        status::Reply,
+    },
     state::{Running, State},
 };
 
@@ -29,6 +31,8 @@ pub(super) struct Journals {
     /// All watches share one connection to a store.
     channels: Mutex<BTreeMap<StoreId, Arc<OnceCell<Channel>>>>,
     pages: Arc<Semaphore>,
+    /// The time and the position of the last hold that was sent to each store.
+    holds: Mutex<BTreeMap<StoreId, (Instant, Position)>>,
 }
 
 #[tonic::async_trait]
@@ -54,11 +58,33 @@ impl journal_server::Journal for Journal {
 
 impl Journals {
     pub(super) fn new(state: Arc<State>) -> Journals {
-        Journals { state, channels: Mutex::default(), pages: Arc::new(Semaphore::new(WATCH_PAGES_MAX)) }
+        Journals {
+            state,
+            channels: Mutex::default(),
+            holds: Mutex::default(),
+            pages: Arc::new(Semaphore::new(WATCH_PAGES_MAX)),
+        }
+    }
+
+    /// Returns whether no hold has just asked that store for as much. An overload holds all watches back, and must not multiply their calls.
+    fn is_new_hold(&self, store_id: StoreId, after: Position) -> bool {
+        let (now, mut holds) = (self.state.clock.monotonic(), self.holds.lock());
+        let is_new =
+            holds.get(&store_id).is_none_or(|(at, sent)| now.since(*at) >= WATCH_HOLD_PAUSE || after < *sent);
+        if is_new {
+            holds.insert(store_id, (now, after));
+        }
+        is_new
     }
 
     async fn ask_at(&self, store_id: StoreId, call: JournalCall) -> Result<JournalAnswer, Status> {
         let running = self.state.started()?;
+        if call.step == JournalStep::Hold
+            && !(running.store.cluster_version().has(Feature::JournalHolds)
+                && self.is_new_hold(store_id, call.after))
+        {
+            return Ok(JournalAnswer::default());
+        }
         if store_id == running.ident.store_id {
             return ask_here(running, call).await;
         }
@@ -80,7 +106,7 @@ impl Journals {
 }
 
 impl watch::Stores for Journals {
-    type Room = (OwnedSemaphorePermit, Reservation);
+    type Room = (OwnedSemaphorePermit, Option<Reservation>);
 
     fn ids(&self) -> Vec<StoreId> {
         let Some(running) = self.state.running() else { return Vec::new() };
@@ -104,20 +130,18 @@ impl watch::Stores for Journals {
         Box::pin(self.ask_at(store_id, call)).await.map_err(|status| status.message().to_owned())
     }
 
-    async fn room(&self) -> Result<Self::Room, String> {
-        let permit = tokio::time::timeout(STALL_MAX, Arc::clone(&self.pages).acquire_owned()).await;
-        // The page, and the answers from which it is made.
-        let reserved = self
-            .state
-            .memory
-            .ledger
-            .get()
-            .and_then(|ledger| ledger.reserve(Account::Answers, 2 * PAGE_BYTES));
-        permit
-            .ok()
-            .and_then(Result::ok)
-            .zip(reserved)
-            .ok_or_else(|| "too many answers are in memory on this store".to_owned())
+    async fn room(&self, wanted_bytes: usize) -> (Self::Room, usize) {
+        let permit = Arc::clone(&self.pages).acquire_owned().await.expect("nothing closes the semaphore");
+        let mut bytes = wanted_bytes;
+        loop {
+            // The page, and the answers from which it is made.
+            let reserved =
+                self.state.memory.ledger.get().and_then(|it| it.reserve(Account::Answers, 2 * bytes));
+            if reserved.is_some() || bytes <= WATCH_PAGE_BYTES_MIN {
+                return ((permit, reserved), bytes);
+            }
+            bytes /= 4;
+        }
     }
 
     fn now(&self) -> Instant {
@@ -129,7 +153,7 @@ impl watch::Stores for Journals {
     }
 }
 
-async fn timestamp(running: &Running) -> Result<Timestamp, Status> {
+pub(super) async fn timestamp(running: &Running) -> Result<Timestamp, Status> {
     let answer = running.call(AllocateTimestamps { count: 1 }).await;
     Ok(Timestamp(answer.map_err(|error| Status::aborted(error.to_string()))?.version()))
 }

@@ -2,14 +2,18 @@
 //! answer, so a slow one holds no more than that.
 
 pub(super) mod journal;
+mod quota;
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::sync::Arc;
 
 use futures::stream;
-use parking_lot::Mutex;
+use placement::ChangeSettings;
 use proto::changes::{WatchRequest, WatchResponse, changes_server};
-use telemetry::names;
-use tokio::time::timeout;
+use store::Account;
+use tokio::{
+    sync::oneshot,
+    time::{Instant, sleep, timeout},
+};
 use tonic::{Request, Status};
 use types::{
     ClusterSettings, KeyMode, KeyRange,
@@ -18,23 +22,23 @@ use types::{
 };
 use watch::Watcher;
 
-use self::journal::Journals;
+use self::{
+    journal::Journals,
+    quota::{Quota, Slot, Taken},
+};
 use crate::{
     access::Caller,
-    listener::{Encoded, Unbuffered},
+    listener::{Admitted, ConnectionMemory, Encoded, Unbuffered},
     service::{
-        limits::{CALLER_WATCHES_MAX, FEED_WAIT, WATCHES_MAX},
+        limits::{FEED_WAIT, WATCH_MEMORY_PAUSE, WATCH_SLOW_AFTER, WATCH_SLOW_FOR},
         status::Reply,
     },
-    state::{Phase, State},
+    state::{Phase, Running, State},
 };
-
-/// The number of each caller's watches.
-type Counts = Arc<Mutex<BTreeMap<String, usize>>>;
 
 pub(crate) struct Changes {
     journals: Arc<Journals>,
-    counts: Counts,
+    quota: Quota,
 }
 
 /// A watch in progress.
@@ -44,15 +48,16 @@ struct Watch {
     /// In stored form.
     keys: KeyRange,
     feed_id: u64,
-    _slot: Slot,
+    slot: Slot,
+    memory: Arc<ConnectionMemory>,
+    /// The time of the last response, and a channel that closes when it has left.
+    unsent: Option<(Instant, oneshot::Receiver<()>)>,
+    slow_until: Instant,
 }
-
-/// A watch's place in the counts.
-struct Slot(Counts, String);
 
 impl Changes {
     pub(crate) fn new(state: Arc<State>) -> Changes {
-        Changes { journals: Arc::new(Journals::new(state)), counts: Counts::default() }
+        Changes { journals: Arc::new(Journals::new(state)), quota: Quota::default() }
     }
 
     /// Returns the oldest feed that has these keys, and this name unless it is empty.
@@ -83,6 +88,8 @@ impl changes_server::Changes for Changes {
 
     async fn watch(&self, request: Request<WatchRequest>) -> Reply<Self::WatchStream> {
         let (caller, running) = (Caller::of(&request), self.journals.state.started()?);
+        let memory = request.extensions().get::<Arc<ConnectionMemory>>();
+        let memory = Arc::clone(memory.expect("the listener adds it to every request"));
         let WatchRequest { start_key, end_key, cursor, feed } = request.into_inner();
         let mut keys = KeyRange::new(start_key.to_vec(), end_key.to_vec());
         if keys.is_empty() {
@@ -92,7 +99,7 @@ impl changes_server::Changes for Changes {
         if running.key_mode != KeyMode::Raw {
             encode_range(&mut keys);
         }
-        let slot = Slot::take(&self.counts, caller.quota_name())?;
+        let slot = self.quota.enter(&caller.quota_name(), running.store.ledger().limit_bytes())?;
         let cursor: Option<Cursor> =
             (!cursor.is_empty()).then(|| cursor.parse()).transpose().map_err(status_of)?;
         let feed_id = match cursor {
@@ -107,58 +114,91 @@ impl changes_server::Changes for Changes {
             }
         };
         let watcher = Watcher::new(feed_id, keys.clone(), cursor.map(|it| it.position));
-        let watch = Watch { journals: Arc::clone(&self.journals), watcher, keys, feed_id, _slot: slot };
-        Ok(Unbuffered::response(Box::pin(stream::try_unfold(watch, |mut watch| async move {
-            // In a task, so that a round ends and frees its page even if nobody polls the stream. A dropped set aborts it.
-            let mut round = tokio::task::JoinSet::new();
-            round.spawn(async move { Ok(Some((Encoded::of(&Box::pin(watch.next()).await?)?, watch))) });
-            round.join_next().await.and_then(Result::ok).unwrap_or_else(|| Err(Phase::Closing.refusal()))
-        }))))
+        let (journals, slow_until) = (Arc::clone(&self.journals), Instant::now());
+        let watch = Watch { journals, watcher, keys, feed_id, slot, memory, unsent: None, slow_until };
+        let mut response =
+            Unbuffered::response(Box::pin(stream::try_unfold(watch, |mut watch| async move {
+                // In a task, so that a round ends and frees its page even if nobody polls the stream. A dropped set aborts it.
+                let mut round = tokio::task::JoinSet::new();
+                round.spawn(async move { Ok(Some((Box::pin(watch.next()).await?, watch))) });
+                round.join_next().await.and_then(Result::ok).unwrap_or_else(|| Err(Phase::Closing.refusal()))
+            })));
+        response.extensions_mut().insert(Admitted::counted());
+        Ok(response)
     }
 }
 
 impl Watch {
-    async fn next(&mut self) -> Result<WatchResponse, Status> {
-        let (state, id) = (&self.journals.state, self.feed_id);
+    async fn next(&mut self) -> Result<Encoded, Status> {
+        let (state, keys, id) = (Arc::clone(&self.journals.state), self.keys.clone(), self.feed_id);
         let (running, mut settings) = (state.started()?, state.access.settings.subscribe());
+        let is_ahead = settings.borrow().feeds.revision < id;
         let is_dropped = |it: &ClusterSettings| {
-            it.feeds.revision >= id
-                && it.feeds.find(id).is_none_or(|feed| !feed.range.contains_range(&self.keys))
+            it.feeds.revision >= id && it.feeds.find(id).is_none_or(|feed| !feed.range.contains_range(&keys))
         };
         let dropped = async { drop(settings.wait_for(is_dropped).await) };
-        let (changes, position) = tokio::select! {
+        tokio::select! {
             biased;
-            () = dropped => return Err(Status::out_of_range("the feed of this watch was dropped, by an operator or by a recovery")),
-            () = state.reached(Phase::Draining) => return Err(Phase::Draining.refusal()),
-            next = self.watcher.next(&*self.journals) => next.map_err(status_of)?,
-        };
-        let changes = changes.into_iter().filter_map(|change| for_client(change, running.key_mode)).collect();
-        Ok(feed::Changes { changes, cursor: Cursor::new(running.ident.cluster_id, &self.keys, id, position) }
-            .into())
-    }
-}
-
-impl Slot {
-    fn take(counts: &Counts, caller: String) -> Result<Slot, Status> {
-        let mut locked = counts.lock();
-        if locked.values().sum::<usize>() >= WATCHES_MAX || locked.get(&caller) >= Some(&CALLER_WATCHES_MAX) {
-            return Err(Status::unavailable(format!(
-                "a store serves at most {WATCHES_MAX} watches, and {CALLER_WATCHES_MAX} of one caller: use another store, or wider ranges"
-            )));
+            () = dropped => Err(Status::out_of_range("the feed of this watch was dropped, by an operator or by a recovery")),
+            true = Box::pin(async { is_ahead && is_lost(running, id).await }) => {
+                Err(Status::out_of_range("the feed of this watch was lost in a recovery"))
+            }
+            () = state.reached(Phase::Draining) => Err(Phase::Draining.refusal()),
+            response = self.admitted_response(running) => response,
         }
-        *locked.entry(caller.clone()).or_default() += 1;
-        metrics::gauge!(names::WATCHES).increment(1);
-        Ok(Slot(Arc::clone(counts), caller))
+    }
+
+    /// Waits until the last response has left, and until there is memory for the next one.
+    async fn admitted_response(&mut self, running: &Running) -> Result<Encoded, Status> {
+        if let Some((since, has_left)) = self.unsent.take() {
+            _ = has_left.await;
+            if since.elapsed() > WATCH_SLOW_AFTER {
+                self.slow_until = Instant::now() + WATCH_SLOW_FOR;
+            }
+        }
+        let (is_slow, before, mut awaited) =
+            (Instant::now() < self.slow_until, self.watcher.position(), None);
+        loop {
+            self.watcher.limit_pages(self.slot.page_bytes(is_slow));
+            let response = self.response(running).await?;
+            let bytes = response.size_bytes();
+            drop(awaited);
+            if let Some(taken) = self.admit(bytes, is_slow) {
+                let (leaving, has_left) = oneshot::channel();
+                self.unsent = Some((Instant::now(), has_left));
+                return Ok(response.holding((taken, leaving)));
+            }
+            // The journals still have the changes, so a watch that waits keeps none.
+            drop(response);
+            self.watcher.rewind(before);
+            awaited = loop {
+                sleep(WATCH_MEMORY_PAUSE).await;
+                if let Some(taken) = self.admit(bytes, is_slow) {
+                    break Some(taken);
+                }
+            };
+        }
+    }
+
+    async fn response(&mut self, running: &Running) -> Result<Encoded, Status> {
+        let (changes, position) = self.watcher.next(&*self.journals).await.map_err(status_of)?;
+        let changes = changes.into_iter().filter_map(|change| for_client(change, running.key_mode)).collect();
+        let cursor = Cursor::new(running.ident.cluster_id, &self.keys, self.feed_id, position);
+        Encoded::of(&WatchResponse::from(feed::Changes { changes, cursor }))
+    }
+
+    /// The listener reserves the bytes of a response when it leaves, so the connection only has to have room for them.
+    fn admit(&self, bytes: usize, is_slow: bool) -> Option<Taken> {
+        self.slot.admit(bytes, is_slow).filter(|_| self.memory.hold(Account::Answers).grow(bytes))
     }
 }
 
-impl Drop for Slot {
-    fn drop(&mut self) {
-        metrics::gauge!(names::WATCHES).decrement(1);
-        let mut counts = self.0.lock();
-        counts.get_mut(&self.1).into_iter().for_each(|count| *count -= 1);
-        counts.retain(|_, count| *count > 0);
-    }
+/// Returns whether placement has never known a feed of which this store has not heard. A recovery has then lost its creation.
+async fn is_lost(running: &Running, id: u64) -> bool {
+    // The timestamp shows that the placement leader is not a deposed one. A report without a time changes nothing.
+    let report = ChangeSettings::of_saved(Feed { id, ..Feed::default() });
+    journal::timestamp(running).await.is_ok()
+        && matches!(running.call(report).await, Err(placement::Error::Invalid(_)))
 }
 
 /// Returns a change with keys as clients send them. A deleted range may reach into keys of the other kind, and has spared those.

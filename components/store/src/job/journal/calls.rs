@@ -1,10 +1,10 @@
 //! A store's answers to a watch. The crate `watch` combines those of all stores.
 //!
-//! An answer covers a region if, both before and after the engine snapshot, its replica here [is proven to lead](super::leadership),
+//! A leader's answer covers a region if, both before and after the engine snapshot, its replica here [is proven to lead](super::leadership),
 //! in the same term and epoch, and has applied an entry of that term. Then the snapshot has every write of earlier leaders, this leader has
 //! a claim for each of its own that the snapshot lacks, and a later leader fetches a higher timestamp before it writes.
 
-use std::{ops::ControlFlow, sync::Arc};
+use std::{collections::BTreeMap, ops::ControlFlow, sync::Arc};
 
 use actor::Now;
 use bytes::Bytes;
@@ -15,7 +15,7 @@ use kv::{
     txn::codec::LockRow,
 };
 use types::{
-    KeyRange, Region,
+    Feature, KeyRange, Region,
     feed::{JournalAnswer, JournalCall, JournalStep, Position, Row, RowPage},
     txn::Timestamp,
 };
@@ -24,13 +24,13 @@ use super::{
     Parts,
     backlogs::{Backlogs, Reading},
     leadership::{Call, Leadership},
+    replicas,
 };
 use crate::{
     error::{Error, Result},
     journal::{JournalState, Waiter},
-    limits::{JOURNAL_WAIT_MAX, JOURNAL_WAITERS_MAX},
+    limits::JOURNAL_WAIT_MAX,
     mail::JournalRequest,
-    txn::Tenure,
     view::{RegionView, ViewState},
 };
 
@@ -43,43 +43,47 @@ struct Covered {
 
 /// Answers a call, or lets it wait.
 pub(super) fn answer(call: Call, leadership: &mut Leadership, backlogs: &mut Backlogs, parts: &Parts) {
-    let regions = parts.directory.overlapping(&call.request.call.part);
-    if call.request.call.step == JournalStep::Await {
-        return wait(call.request, &regions, parts);
-    }
-    let led =
-        Vec::from_iter(regions.iter().filter_map(|it| parts.views.find(it.id)).filter(|it| it.is_leader()));
-    let Some(passed) = leadership.pass(call, &led, parts) else { return };
-    let cover = || Covered::take(&led, |state, now| leadership.tenure(state, &passed, now, parts), parts);
-    let call = &passed.request.call;
-    let answer = match call.step == JournalStep::Resolve {
-        true => resolve(call, cover, parts),
-        false => cover().read(call, backlogs, parts),
+    let (request, answer) = match call.request.call.step {
+        JournalStep::Await => return wait(call.request, parts),
+        JournalStep::Hold => unreachable!("the store's handle takes holds"),
+        JournalStep::Recall => {
+            let answer = recall(&call.request.call, backlogs, parts);
+            (call.request, answer)
+        }
+        step @ (JournalStep::Resolve | JournalStep::Read) => {
+            let regions = parts.directory.overlapping(&call.request.call.part);
+            let views = regions.iter().filter_map(|it| parts.views.find(it.id));
+            let led = Vec::from_iter(views.filter(|it| it.is_leader()));
+            let Some(passed) = leadership.pass(call, &led, parts) else { return };
+            let cover =
+                || Covered::take(&led, |state, now| leadership.tenure(state, &passed, now, parts), parts);
+            let answer = match step == JournalStep::Resolve {
+                true => resolve(&passed.request.call, cover, parts),
+                false => read(&passed.request.call, cover(), backlogs, parts),
+            };
+            (passed.request, answer)
+        }
     };
     // This comes last, because a recovery drops the feeds before it lets a region go back in its history.
-    let is_known = parts.journals.settings.lock().0.find(call.feed_id).is_some();
-    passed.request.responder.reply(if is_known {
+    let is_known = parts.journals.settings.lock().0.find(request.call.feed_id).is_some();
+    request.responder.reply(if is_known {
         answer
     } else {
         Err(Error::busy("the store does not know the feed"))
     });
 }
 
-fn wait(
-    JournalRequest { call, arrived, responder, .. }: JournalRequest,
-    regions: &[Arc<Region>],
-    parts: &Parts,
-) {
-    let JournalCall { keys, after, .. } = call;
-    if parts.journals.waiters.lock().len() >= JOURNAL_WAITERS_MAX {
-        return responder.reply(Err(Error::busy("too many watches wait on this store")));
+fn wait(JournalRequest { call, arrived, responder, .. }: JournalRequest, parts: &Parts) {
+    let waiter = Waiter { after: call.after, until: arrived + JOURNAL_WAIT_MAX, responder };
+    let mut watched = parts.journals.watched.lock();
+    if watched.has_changed(arrived, &call.keys, call.after) {
+        drop(watched);
+        return waiter.wake();
     }
-    let until = arrived + JOURNAL_WAIT_MAX;
-    parts.journals.waiters.lock().push(Waiter { keys: keys.clone(), after, until, responder });
-    // Appliers report only the rows that they write from here on.
-    let heads = hull(regions.iter()).and_then(|range| Head::all_in(&range, &*parts.kv.snapshot()).ok());
-    if heads.iter().flatten().any(|head| head.newest > after) {
-        parts.journals.wake(|waiter| waiter.after == after && waiter.keys == keys);
+    let refused = watched.wait(arrived, &call.keys, waiter);
+    drop(watched);
+    if let Some(Waiter { responder, .. }) = refused {
+        responder.reply(Err(Error::busy("too many watches wait on this store")));
     }
 }
 
@@ -103,42 +107,88 @@ fn resolve(call: &JournalCall, cover: impl FnOnce() -> Covered, parts: &Parts) -
     {
         (answer.upto, answer.lock_ts) = (Position::end_of(ts.previous()), start_ts);
     }
-    answer.newest =
-        covered.heads(&KeyRange::ALL, parts)?.iter().map(|head| head.newest).fold(answer.newest, Ord::max);
+    // Both positions are upper bounds. The first is cheap, and ignores the changes of other keys.
+    let of_keys = parts.journals.watched.lock().newest(parts.clock.monotonic(), &call.keys);
+    if of_keys > call.after {
+        let heads = covered.heads(&KeyRange::ALL, parts)?;
+        answer.newest = heads.iter().map(|head| head.newest).fold(answer.newest, Ord::max);
+    } else {
+        answer.newest = of_keys;
+    }
+    answer.newest = answer.newest.min(of_keys);
     Ok(answer)
 }
 
+fn read(
+    call: &JournalCall,
+    mut covered: Covered,
+    backlogs: &mut Backlogs,
+    parts: &Parts,
+) -> Result<JournalAnswer> {
+    let mut answer = covered.answer(call.upto);
+    let journals = || covered.regions.iter().map(|(_, journal)| journal);
+    answer.floor = journals().map(|it| it.floor).max().unwrap_or_default();
+    answer.origin_key =
+        journals().filter(|it| it.inherited > call.after).map(|it| &it.origin_key).min().cloned();
+    if answer.floor > call.after && !parts.version.get().has(Feature::JournalHolds) {
+        return Ok(answer);
+    }
+    for (region, _) in covered.regions.extract_if(.., |(_, journal)| journal.floor > call.after) {
+        answer.trimmed.push(replicas::describe(&region, parts).ok_or(Error::RegionNotFound(region.id))?);
+    }
+    covered.fill(answer, call, backlogs, parts)
+}
+
+fn recall(call: &JournalCall, backlogs: &mut Backlogs, parts: &Parts) -> Result<JournalAnswer> {
+    let asked = BTreeMap::from_iter(call.trimmed.iter().map(|it| (it.region_id, it)));
+    let views = Vec::from_iter(asked.keys().filter_map(|id| parts.views.find(*id)));
+    let mut covered =
+        Covered::take(&views, |state, _| replicas::proof(state, asked[&state.region_id]), parts);
+    covered.regions.retain(|(_, journal)| journal.floor <= call.after);
+    covered.regions.sort_by(|(left, _), (right, _)| left.range.start_key.cmp(&right.range.start_key));
+    // A replica that only lags is in neither list, and is asked again.
+    let lacking = |state: &ViewState| {
+        let is_trimmed = state.journal.as_ref().is_some_and(|journal| journal.floor > call.after);
+        (is_trimmed || state.is_quarantined).then(|| asked[&state.region_id].clone())
+    };
+    let answer = JournalAnswer {
+        trimmed: views.iter().filter_map(|view| view.read(lacking)).collect(),
+        recalled_ids: covered.regions.iter().map(|(region, _)| region.id).collect(),
+        ..JournalAnswer::default()
+    };
+    covered.fill(answer, call, backlogs, parts)
+}
+
 impl Covered {
-    fn take(
-        led: &[Arc<RegionView>],
-        tenure: impl Fn(&ViewState, Now) -> Option<Tenure>,
+    /// Covers the regions whose proof is the same before and after the snapshot.
+    fn take<T: PartialEq>(
+        views: &[Arc<RegionView>],
+        proof: impl Fn(&ViewState, Now) -> Option<T>,
         parts: &Parts,
     ) -> Covered {
         let now = parts.clock.now();
-        let before = Vec::from_iter(led.iter().map(|view| view.read(|state| tenure(state, now))));
+        let before = Vec::from_iter(views.iter().map(|view| view.read(|state| proof(state, now))));
         // It fills the cache: neighbouring anchors share a block in each file, which every seek would otherwise read and decompress.
         let snapshot = parts.kv.snapshot();
         let now = parts.clock.now();
-        let regions = led.iter().zip(before).filter_map(|(view, before)| {
+        let regions = views.iter().zip(before).filter_map(|(view, before)| {
             view.read(|state| {
-                let is_proven = before.is_some() && tenure(state, now) == before;
+                let is_proven = before.is_some() && proof(state, now) == before;
                 state.region.clone().zip(state.journal.clone()).filter(|_| is_proven)
             })
         });
         Covered { regions: regions.collect(), snapshot }
     }
 
-    fn read(&self, call: &JournalCall, backlogs: &mut Backlogs, parts: &Parts) -> Result<JournalAnswer> {
-        let mut answer = self.answer(call.upto);
-        let journals = || self.regions.iter().map(|(_, journal)| journal);
-        answer.floor = journals().map(|it| it.floor).max().unwrap_or_default();
-        answer.origin_key =
-            journals().filter(|it| it.inherited > call.after).map(|it| &it.origin_key).min().cloned();
-        // The watch ends at this answer, and a backlog must have no gap.
-        if answer.floor > call.after {
-            return Ok(answer);
-        }
-        let page = self.read_page(call, &answer.covered, backlogs, parts)?;
+    /// Adds the next page of these regions to an answer. None of them has trimmed a row after the cursor.
+    fn fill(
+        &self,
+        mut answer: JournalAnswer,
+        call: &JournalCall,
+        backlogs: &mut Backlogs,
+        parts: &Parts,
+    ) -> Result<JournalAnswer> {
+        let page = self.read_page(call, &self.answer(call.upto).covered, backlogs, parts)?;
         answer.upto = page.upto();
         for row in page.into_rows() {
             let mut bytes = Vec::new();

@@ -6,9 +6,10 @@
 mod backlogs;
 mod calls;
 mod leadership;
+mod replicas;
 mod trim;
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use actor::{Clock, Now, Worker};
 use engine::KvEngine;
@@ -21,9 +22,12 @@ use crate::{
     directory::RegionDirectory,
     disk::version::ActiveVersion,
     health::state::own::OwnHealth,
-    journal::Journals,
+    journal::{Journals, Waiter},
     ledger::Ledger,
-    limits::{FEED_PROPOSALS_MAX, JOURNAL_CLOCK_INTERVAL, JOURNAL_LOOK_INTERVAL},
+    limits::{
+        FEED_PROPOSALS_MAX, JOURNAL_CLOCK_INTERVAL, JOURNAL_LOOK_INTERVAL, WATCHED_LIFE,
+        WATCHED_SWEEP_INTERVAL,
+    },
     mail::{JournalMail, RaftMail},
     ports::{PlacementClient, Transport},
     request::{Admitted, Proposal, RequestContext, Responder},
@@ -54,6 +58,7 @@ pub(crate) struct JournalWorker {
     next_look: Option<Instant>,
     /// The time of the next question for a timestamp; `None` while one is open.
     next_question: Option<Instant>,
+    next_sweep: Instant,
     leadership: Leadership,
     backlogs: Backlogs,
     trimmer: Trimmer,
@@ -85,7 +90,12 @@ impl Worker for JournalWorker {
                 .placement
                 .ask_timestamp(Responder::new(move |it| mailbox.send(JournalMail::Timestamp(it.ok()))));
         }
-        self.parts.journals.wake(|waiter| waiter.until <= now || waiter.responder.has_left());
+        if self.next_sweep <= now {
+            self.next_sweep = now + WATCHED_SWEEP_INTERVAL;
+            let life = if self.has_feeds() { WATCHED_LIFE } else { Duration::ZERO };
+            let due = self.parts.journals.watched.lock().sweep(self.next_sweep, life);
+            due.into_iter().for_each(Waiter::wake);
+        }
         let due = self.leadership.take_due(now).into_iter().chain(calls);
         for call in due.filter(|call| !call.request.responder.has_left()) {
             calls::answer(call, &mut self.leadership, &mut self.backlogs, &self.parts);
@@ -105,7 +115,7 @@ impl Worker for JournalWorker {
     }
 
     fn deadline(&self) -> Option<Instant> {
-        let waiter = self.parts.journals.waiters.lock().first().map(|waiter| waiter.until);
+        let waiter = self.parts.journals.watched.lock().has_waiters().then_some(self.next_sweep);
         let question = self.next_question.filter(|_| self.has_feeds());
         [self.next_look, question, waiter, self.backlogs.deadline(), self.leadership.deadline()]
             .into_iter()
@@ -120,6 +130,7 @@ impl JournalWorker {
             parts: Parts::of(shared),
             next_look: None,
             next_question: Some(Instant::ZERO),
+            next_sweep: Instant::ZERO,
             leadership: Leadership::new(shared, transport),
             backlogs: Backlogs::default(),
             trimmer: Trimmer::default(),

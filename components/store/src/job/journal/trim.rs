@@ -1,4 +1,6 @@
 //! The choice of the journal rows that go. Each store trims its own replicas, so no region wakes and no consumer is asked.
+//!
+//! Rows that a watch [holds](crate::journal) outlast their life and the limit of a region. Only the store's budget removes them.
 
 use std::{
     sync::{Arc, atomic::Ordering},
@@ -16,6 +18,7 @@ use types::{
 
 use super::Parts;
 use crate::{
+    journal::JournalUse,
     limits::{
         JOURNAL_BYTES_MAX, JOURNAL_LOOK_INTERVAL, JOURNAL_PAUSE, JOURNALS_DISK_PART,
         SURVEYED_ANCHORS_PER_SECOND, TRIM_PART, TRIM_PAUSE, TRIM_ROWS_MAX, TRIMS_MAX,
@@ -31,7 +34,7 @@ pub(super) struct Trimmer {
     /// The regions with rows to remove, the largest last.
     due: Vec<RegionId>,
     has_rows: bool,
-    /// The bytes that all journals may take, and those of one.
+    /// The bytes that all journals may take, and those of one within that budget.
     budget_bytes: u64,
     share_bytes: u64,
     next_survey: Instant,
@@ -44,10 +47,22 @@ struct Journal {
     size_bytes: u64,
 }
 
-/// The rows of a journal that go: those up to `old`, and at least `size_bytes`.
+/// The bounds of all journals at one time.
+#[derive(Clone, Copy)]
+struct Bounds {
+    share_bytes: u64,
+    now: WallTime,
+    life: Duration,
+    /// The rows after it are held.
+    held: Position,
+}
+
+/// The rows of a journal that go: those up to `old`, and at least `size_bytes`, but none after `upto`.
+#[derive(Debug, PartialEq, Eq)]
 struct Excess {
     old: Position,
     size_bytes: u64,
+    upto: Position,
 }
 
 impl Trimmer {
@@ -72,7 +87,11 @@ impl Trimmer {
         {
             self.survey(now, budget_bytes, feeds, life, parts);
         }
-        let trims = if self.due.is_empty() { Vec::new() } else { self.plan(feeds, life, parts) };
+        let trims = if self.due.is_empty() {
+            Vec::new()
+        } else {
+            self.plan(Bounds::of(now, self.share_bytes, life, parts), feeds, parts)
+        };
         let paced_count = if is_disk_full { 0 } else { u32::try_from(trims.len()).unwrap_or(u32::MAX) };
         if !trims.is_empty() {
             for (at, trims) in
@@ -93,10 +112,15 @@ impl Trimmer {
         parts.journals.new_bytes.store(0, Ordering::Relaxed);
         let journals = find_journals(parts);
         let sizes = Vec::from_iter(journals.iter().map(|it| it.size_bytes));
-        metrics::gauge!(names::JOURNAL_BYTES).set(sizes.iter().sum::<u64>() as f64);
+        let size_bytes = sizes.iter().sum::<u64>();
+        metrics::gauge!(names::JOURNAL_BYTES).set(size_bytes as f64);
         let (share_bytes, anchor_count) =
             (share_of(budget_bytes, &sizes), journals.iter().map(|it| it.heads.len()).sum::<usize>());
-        let due = journals.iter().rev().filter(|it| it.excess(share_bytes, feeds, life, parts).is_some());
+        parts.journals.holds.lock().on_survey(now, anchor_count > 0, parts.health.newest_timestamp() > 0);
+        let bounds = Bounds::of(now, share_bytes, life, parts);
+        let span = shortest_span(&journals, budget_bytes, bounds.now);
+        *parts.journals.usage.lock() = JournalUse { size_bytes, budget_bytes, span, held_for: None };
+        let due = journals.iter().rev().filter(|it| it.due(bounds, feeds, parts).is_some());
         *self = Trimmer {
             due: due.map(|it| it.region_id).collect(),
             has_rows: anchor_count > 0,
@@ -107,7 +131,7 @@ impl Trimmer {
     }
 
     /// Plans the trims of one look. A region stays due if they may not be all that it needs.
-    fn plan(&mut self, feeds: &Feeds, life: Duration, parts: &Parts) -> Vec<(RegionId, Trim)> {
+    fn plan(&mut self, bounds: Bounds, feeds: &Feeds, parts: &Parts) -> Vec<(RegionId, Trim)> {
         // The second may leave values out, which heads need.
         let (heads, snapshot) = (parts.kv.bulk_snapshot(), parts.kv.size_snapshot());
         let (mut trims, mut row_count_left) = (Vec::new(), TRIM_ROWS_MAX);
@@ -116,19 +140,16 @@ impl Trimmer {
             let Some(journal) = region.and_then(|region| Journal::read(&region, &*heads, parts)) else {
                 continue;
             };
-            let Some(Excess { old, size_bytes }) = journal.excess(self.share_bytes, feeds, life, parts)
-            else {
+            let Some(Excess { old, size_bytes, upto }) = journal.due(bounds, feeds, parts) else {
                 continue;
             };
             // All anchors end at one position, because the region has one floor.
             let planned = Head::end_of_oldest(&journal.heads, size_bytes, row_count_left, &*snapshot)
                 .and_then(|excess| {
-                    for head in journal.heads.iter().take_while(|head| head.oldest <= old.max(excess)) {
+                    let end = old.max(excess).min(upto);
+                    for head in journal.heads.iter().take_while(|head| head.oldest <= end) {
                         if row_count_left > 0 && trims.len() < TRIMS_MAX {
-                            trims.push((
-                                region_id,
-                                head.plan_trim(old.max(excess), &mut row_count_left, &*snapshot)?,
-                            ));
+                            trims.push((region_id, head.plan_trim(end, &mut row_count_left, &*snapshot)?));
                         }
                     }
                     Ok(())
@@ -145,6 +166,13 @@ impl Trimmer {
     }
 }
 
+impl Bounds {
+    fn of(now: Instant, share_bytes: u64, life: Duration, parts: &Parts) -> Bounds {
+        let held = parts.journals.holds.lock().position(now, life);
+        Bounds { share_bytes, now: Timestamp(parts.health.newest_timestamp()).time(), life, held }
+    }
+}
+
 impl Journal {
     fn new(region_id: RegionId, mut heads: Vec<Head>) -> Option<Journal> {
         heads.sort_by_key(|head| head.oldest);
@@ -158,25 +186,45 @@ impl Journal {
     }
 
     /// Returns the rows that go, if there are any.
-    fn excess(&self, share_bytes: u64, feeds: &Feeds, life: Duration, parts: &Parts) -> Option<Excess> {
+    fn due(&self, mut bounds: Bounds, feeds: &Feeds, parts: &Parts) -> Option<Excess> {
         let state = parts.views.find(self.region_id)?.read(|it| it.journal.clone())?;
-        // Else the store has just started, or has not heard of the newest feed.
-        let knows_settings = feeds.revision >= state.feeds.revision;
-        let bytes_max = if knows_settings && feeds.list.is_empty() { 0 } else { share_bytes };
-        let kept_bytes = if self.size_bytes > bytes_max {
-            bytes_max - bytes_max / u64::from(TRIM_PART)
-        } else {
-            self.size_bytes
-        };
-        let now = Timestamp(parts.health.newest_timestamp()).time();
-        let before = |age: Duration| {
-            Position::end_of(Timestamp::at(WallTime(now.0.saturating_sub(age.as_secs() * 1_000))))
-        };
-        let is_old = knows_settings && self.heads[0].oldest <= before(life + life / TRIM_PART);
-        let old = if is_old { before(life) } else { Position::default() };
-        (is_old || self.size_bytes > kept_bytes)
-            .then(|| Excess { old, size_bytes: self.size_bytes - kept_bytes })
+        if feeds.revision < state.feeds.revision {
+            // The store has just started, or has not heard of the newest feed, so it does not know the life either.
+            bounds.life = Duration::MAX;
+        } else if feeds.list.is_empty() {
+            bounds.share_bytes = 0;
+        }
+        self.excess(bounds)
     }
+
+    fn excess(&self, Bounds { share_bytes, now, life, held }: Bounds) -> Option<Excess> {
+        let (bytes_max, upto) = match self.size_bytes > share_bytes {
+            true => (share_bytes, Position::MAX),
+            false => (JOURNAL_BYTES_MAX, held),
+        };
+        let is_large = self.size_bytes > bytes_max;
+        let size_bytes =
+            if is_large { self.size_bytes - bytes_max + bytes_max / u64::from(TRIM_PART) } else { 0 };
+        let before = |age: Duration| {
+            Position::end_of(Timestamp::at(WallTime(
+                now.0.saturating_sub(age.as_secs().saturating_mul(1_000)),
+            )))
+        };
+        let is_old = self.heads[0].oldest <= before(life.saturating_add(life / TRIM_PART));
+        let old = if is_old { before(life).min(held) } else { Position::default() };
+        ((is_old || is_large) && self.heads[0].oldest <= upto).then_some(Excess { old, size_bytes, upto })
+    }
+}
+
+/// Returns the shortest history that a size limit leaves, among the journals that would reach one if all doubled.
+fn shortest_span(journals: &[Journal], budget_bytes: u64, now: WallTime) -> Option<Duration> {
+    let doubled = Vec::from_iter(journals.iter().map(|it| 2 * it.size_bytes));
+    let bytes_max = share_of(budget_bytes, &doubled).min(JOURNAL_BYTES_MAX);
+    let span_of = |journal: &Journal| {
+        let age = Duration::from_millis(now.0.saturating_sub(journal.heads[0].oldest.ts.time().0));
+        age.mul_f64((bytes_max as f64 / journal.size_bytes as f64).max(1.0))
+    };
+    journals.iter().filter(|it| 2 * it.size_bytes > bytes_max).map(span_of).min()
 }
 
 /// Returns the journals with rows, the largest first.
@@ -204,11 +252,11 @@ fn share_of(mut budget_bytes: u64, sizes: &[u64]) -> u64 {
     for (larger_count, size_bytes) in sizes.iter().enumerate().rev() {
         let share = budget_bytes / (larger_count as u64 + 1);
         if *size_bytes > share {
-            return share.min(JOURNAL_BYTES_MAX);
+            return share;
         }
         budget_bytes -= size_bytes;
     }
-    JOURNAL_BYTES_MAX
+    u64::MAX
 }
 
 #[cfg(test)]
@@ -218,7 +266,42 @@ mod tests {
     #[test]
     fn only_the_largest_journals_shrink() {
         assert_eq!(share_of(100, &[900, 80, 15, 5]), 40);
-        assert_eq!(share_of(100, &[80, 15, 5]), JOURNAL_BYTES_MAX);
-        assert_eq!(share_of(1 << 40, &[1 << 41]), JOURNAL_BYTES_MAX);
+        assert_eq!(share_of(100, &[80, 15, 5]), u64::MAX);
+    }
+
+    fn at(minute: u64) -> Position {
+        Position::end_of(Timestamp::at(WallTime(minute * 60_000)))
+    }
+
+    fn journal(oldest_minute: u64, size_mib: u64) -> Journal {
+        let (oldest, size_bytes) = (at(oldest_minute), size_mib << 20);
+        let head = Head { anchor: "a".into(), oldest, newest: at(100), size_bytes };
+        Journal { region_id: RegionId(2), heads: vec![head], size_bytes }
+    }
+
+    #[test]
+    fn only_the_budget_removes_held_rows() {
+        let (now, life) = (at(100).ts.time(), Duration::from_hours(1));
+        let excess = |oldest_minute, size_mib, held| {
+            let found =
+                journal(oldest_minute, size_mib).excess(Bounds { share_bytes: 800 << 20, now, life, held });
+            found.map(|it| (it.old, it.size_bytes >> 20, it.upto))
+        };
+        let (none, all) = (Position::default(), Position::MAX);
+        assert_eq!(excess(90, 300, all), Some((none, 76, all)));
+        assert_eq!(excess(90, 300, at(95)), Some((none, 76, at(95))));
+        assert_eq!(excess(5, 1, at(10)), Some((at(10), 0, at(10))));
+        assert_eq!(excess(11, 800, at(10)), None);
+        assert_eq!(excess(11, 801, at(10)), Some((at(10), 101, all)));
+    }
+
+    #[test]
+    fn the_span_is_that_of_the_busiest_journal_near_a_limit() {
+        let span = |journals: &[Journal], budget_mib: u64| {
+            shortest_span(journals, budget_mib << 20, at(100).ts.time()).map(|it| it.as_secs())
+        };
+        assert_eq!(span(&[journal(97, 192), journal(99, 1)], 10_000), Some(240));
+        assert_eq!(span(&[journal(97, 64), journal(99, 1)], 10_000), None);
+        assert_eq!(span(&[journal(97, 64), journal(99, 1)], 98), Some(270));
     }
 }

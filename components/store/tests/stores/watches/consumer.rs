@@ -109,8 +109,8 @@ impl Stores for Port {
         answer.await.expect("a responder answers").map_err(|error| error.to_string())
     }
 
-    fn room(&self) -> impl Future<Output = Result<(), String>> {
-        ready(Ok(()))
+    fn room(&self, wanted_bytes: usize) -> impl Future<Output = ((), usize)> {
+        ready(((), wanted_bytes))
     }
 
     fn now(&self) -> Instant {

@@ -4,6 +4,8 @@ mod backlog;
 mod consumer;
 mod expiries;
 mod gates;
+mod history;
+mod idle;
 mod schedules;
 
 use std::time::Duration;
@@ -92,6 +94,13 @@ fn prewrite(
         }),
     );
     TxnCommand::Commit(Commit { keys: vec![key.into()], start_ts, commit_ts: timestamp(cluster) })
+}
+
+fn lead(cluster: &mut Cluster, region_id: RegionId, id: StoreId) {
+    let leader = cluster.leader(region_id).expect("it is led");
+    assert_eq!(cluster.admin_of(leader, region_id, led_on(id)), Ok(()));
+    cluster.pass(SECOND);
+    assert_eq!(cluster.leader(region_id), Some(id));
 }
 
 fn merge(cluster: &mut Cluster) {

@@ -5,24 +5,26 @@
 //! | `round/timestamps.rs`, `txn/max_ts.rs` | give raw writes their timestamps |
 //! | `apply/journal.rs` | writes and trims a region's journal |
 //! | `operation/journal.rs` | passes it on in splits and merges |
+//! | `journal/watched.rs`, `journal/holds.rs` | know the keys that are watched, and the rows that watches still wait for |
 //! | `job/journal` | answers the calls of watches, reads ahead for them, spreads the feeds, and chooses the rows to trim |
+
+mod holds;
+mod watched;
 
 use std::{
     sync::{
         Arc,
-        atomic::{AtomicBool, AtomicU64, Ordering},
+        atomic::{AtomicBool, AtomicU64},
     },
     time::Duration,
 };
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use types::{
-    Instant, KeyRange, Region,
-    feed::{Feeds, JournalAnswer, Position},
-};
+use types::feed::{Feeds, Position};
 
-use crate::request::Responder;
+pub(crate) use self::watched::Waiter;
+use self::{holds::Holds, watched::Watched};
 
 /// A replica's row about its journal. A region that has never had keys of a feed has none.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -43,37 +45,26 @@ pub(crate) struct Journals {
     pub(crate) is_disk_full: AtomicBool,
     /// The bytes that appliers have added since the last survey of the journals.
     pub(crate) new_bytes: AtomicU64,
-    pub(crate) waiters: Mutex<Vec<Waiter>>,
+    pub(crate) watched: Mutex<Watched>,
+    pub(crate) holds: Mutex<Holds>,
+    /// The result of the last survey.
+    pub(crate) usage: Mutex<JournalUse>,
 }
 
-/// A call that waits for a row of some keys.
-pub(crate) struct Waiter {
-    pub(crate) keys: KeyRange,
-    pub(crate) after: Position,
-    pub(crate) until: Instant,
-    pub(crate) responder: Responder<JournalAnswer>,
+/// The changes that a store keeps for watches, for operators.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct JournalUse {
+    pub size_bytes: u64,
+    pub budget_bytes: u64,
+    /// The shortest history that a size limit leaves to a region, if a journal is near one.
+    pub span: Option<Duration>,
+    /// The lag of the watch that is held back longest.
+    pub held_for: Option<Duration>,
 }
 
 impl JournalState {
     /// Returns the last position of a change that the region's own heads may not show.
     pub(crate) fn newest_elsewhere(&self) -> Position {
         self.floor.max(self.inherited)
-    }
-}
-
-impl Journals {
-    /// Counts these rows, and answers the calls that have waited for them.
-    pub(crate) fn on_written(&self, rows: &[(Arc<Region>, Position)], size_bytes: usize) {
-        if !rows.is_empty() {
-            self.new_bytes.fetch_add(size_bytes as u64, Ordering::Relaxed);
-            self.wake(|it| {
-                rows.iter().any(|(region, last)| *last > it.after && region.range.overlaps(&it.keys))
-            });
-        }
-    }
-
-    pub(crate) fn wake(&self, is_due: impl Fn(&Waiter) -> bool) {
-        let due: Vec<_> = self.waiters.lock().extract_if(.., |waiter| is_due(waiter)).collect();
-        due.into_iter().for_each(|waiter| waiter.responder.reply(Ok(JournalAnswer::default())));
     }
 }
