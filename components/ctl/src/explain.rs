@@ -103,6 +103,11 @@ const ENTRIES: &[Entry] = &[
         remedy: "Start the stores that are down, fix those that `sheaf check` names, or add one. Missing replicas are then rebuilt automatically.",
     },
     Entry {
+        word: "history",
+        meaning: "Stores may soon trim changes that a watch or the continuous backup still needs, which leaves a gap. Either a lock, a region without a leader or placement holds watches back while the journals fill, or the backup lags by half of what they keep.",
+        remedy: "The consumer's log names what it waits for: end that lock, or fix that region. Start `sheaf backup follow` if it has stopped. To gain time, raise change_life, or split a busy region.",
+    },
+    Entry {
         word: "hot-region",
         meaning: "One region takes most of the requests, so one store does most of the work.",
         remedy: "Placement splits it once it overloads its store, unless balancing is off or balance_by lacks splits. By hand: sheaf region split ID --parts 4",

@@ -39,6 +39,7 @@ pub(super) const EXPIRES: Kind = ("expires", Topic::Security, Soon);
 pub(super) const BACKUP_OVERDUE: Kind = ("backup-overdue", Topic::Backup, Wrong);
 pub(super) const BACKUP_LAG: Kind = ("backup-lag", Topic::Backup, Wrong);
 pub(super) const BACKUP_CORRUPT: Kind = ("backup-corrupt", Topic::Backup, Wrong);
+pub(super) const HISTORY: Kind = ("history", Topic::Backup, Soon);
 pub(super) const RESTORE_OPEN: Kind = ("restore-open", Topic::Backup, Wrong);
 pub(super) const SAFE_POINT: Kind = ("safe-point", Topic::Transactions, Soon);
 pub(super) const CONTENTION: Kind = ("contention", Topic::Transactions, Slow);

@@ -2,6 +2,7 @@
 
 mod clocks;
 mod connections;
+mod history;
 pub(crate) mod kinds;
 mod links;
 mod pins;
@@ -153,6 +154,7 @@ pub(crate) fn findings(status: &ClusterStatusResponse) -> Vec<Finding> {
     found.extend(links::findings(status));
     found.extend(status.vitals.iter().flat_map(connections::findings));
     found.extend(of_backups(&Records::of(status)));
+    found.extend(history::finding(status));
     found.extend(transactions::findings(status));
     found.extend(clocks::leads(&status.vitals));
     let hot_spots: Vec<_> = speed::hot_spots(status).collect();
