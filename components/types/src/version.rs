@@ -174,7 +174,13 @@ impl Feature {
             | Feature::QuietHeartbeats
             | Feature::Feeds
             | Feature::DisputeRows => ClusterVersion(4),
-            Feature::Confirmations | Feature::RegionViews | Feature::ClosedRanges | Feature::UndatedTimes | Feature::ExpiryChanges | Feature::SettledDeletions | Feature::JournalHolds => ClusterVersion(5),
+            Feature::Confirmations
+            | Feature::RegionViews
+            | Feature::ClosedRanges
+            | Feature::UndatedTimes
+            | Feature::ExpiryChanges
+            | Feature::SettledDeletions
+            | Feature::JournalHolds => ClusterVersion(5),
         }
     }
 }
