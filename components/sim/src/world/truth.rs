@@ -82,7 +82,7 @@ impl Truth {
         });
     }
 
-    fn changes(&self, keys: &KeyRange, after: Position, upto: Position) -> Vec<Change> {
+    pub(crate) fn changes(&self, keys: &KeyRange, after: Position, upto: Position) -> Vec<Change> {
         let rows = self.rows.range((Bound::Excluded(after), Bound::Included(upto)));
         rows.flat_map(|(_, row)| row.changes(keys).expect("stores write no malformed row")).collect()
     }
