@@ -338,6 +338,7 @@ mod tests {
                 is_trimming: true,
                 auto_region_bytes: 1 << 30,
                 feeds: Box::new(types::feed::Feeds { revision: 9, list: vec![types::feed::Feed::default()] }),
+                undated: [(WallTime(5), WallTime(9))].into_iter().collect(),
                 change_life: Some(Duration::from_secs(60)),
                 balance_by: Balancing::of(|kind| kind != Balance::Load),
                 scrub_every: Some(Duration::ZERO),

@@ -34,9 +34,7 @@ pub(super) fn of(error: Error, key_mode: KeyMode) -> Failure {
             .because(&error)
             .hint("`sheaf backup verify` lists the affected backups"),
         Error::LaterFormat { .. } => hinted(Code::Refused, "use a newer binary"),
-        Error::OtherCluster(_) => {
-            hinted(Code::Refused, "give each cluster a directory or a prefix of its own")
-        }
+        Error::OtherCluster(_) => hinted(Code::Refused, "give each cluster a directory or a prefix of its own"),
         Error::Overtaken(_) | Error::Contended => hinted(Code::Failed, "look at `sheaf backup list`"),
         Error::Pruned(_) => hinted(
             Code::Failed,
