@@ -118,7 +118,7 @@ impl Trimmer {
             (share_of(budget_bytes, &sizes), journals.iter().map(|it| it.heads.len()).sum::<usize>());
         parts.journals.holds.lock().on_survey(now, anchor_count > 0, parts.health.newest_timestamp() > 0);
         let bounds = Bounds::of(now, share_bytes, life, parts);
-        let span = shortest_span(&journals, budget_bytes, bounds.now);
+        let span = shortest_span(&journals, budget_bytes, Timestamp(parts.health.newest_timestamp()).time());
         *parts.journals.usage.lock() = JournalUse { size_bytes, budget_bytes, span, held_for: None };
         let due = journals.iter().rev().filter(|it| it.due(bounds, feeds, parts).is_some());
         *self = Trimmer {
@@ -169,7 +169,14 @@ impl Trimmer {
 impl Bounds {
     fn of(now: Instant, share_bytes: u64, life: Duration, parts: &Parts) -> Bounds {
         let held = parts.journals.holds.lock().position(now, life);
-        Bounds { share_bytes, now: Timestamp(parts.health.newest_timestamp()).time(), life, held }
+        // Clocks that jump ahead must not age the rows.
+        let settled = parts.health.settled_time(now).unwrap_or_default();
+        Bounds {
+            share_bytes,
+            now: Timestamp(parts.health.newest_timestamp()).time().min(settled),
+            life,
+            held,
+        }
     }
 }
 

@@ -102,6 +102,8 @@ fn a_watch_does_not_get_rows_that_were_read_for_other_keys() {
 #[test]
 fn journals_of_the_same_age_are_not_trimmed_at_once() {
     let (mut cluster, regions) = with_regions(400);
+    // A store trims by age only once it trusts its clock.
+    cluster.pass(10 * SECOND);
     write(&mut cluster, &regions, 1);
     let size_bytes = journal_bytes(&cluster, FIRST);
     set_time(&cluster, 120);

@@ -121,3 +121,18 @@ fn consumers_have_time_to_return_after_an_outage_of_all_stores() {
     cluster.pass(100 * SECOND);
     assert_eq!(STORES.map(|id| journal_bytes(&cluster, id)), [0; 3]);
 }
+
+#[test]
+fn timestamps_that_jump_ahead_do_not_age_the_changes() {
+    let mut cluster = with_feed(KeyRange::ALL);
+    let set_days_ahead = |cluster: &Cluster, days: u64| {
+        let time = WallTime(cluster.store(FIRST).now().wall.0 + days * 86_400_000);
+        *cluster.placement.last_timestamp.lock().unwrap() = Some(Timestamp::at(time).0);
+    };
+    set_days_ahead(&cluster, 0);
+    let mut consumer = Consumer::begin(&mut cluster, KeyRange::ALL);
+    run(&mut cluster, CHILD, put("z", "1"));
+    set_days_ahead(&cluster, 2);
+    cluster.pass(5 * SECOND);
+    assert_eq!(consumer.drain(&mut cluster).as_deref(), Ok("z=1"));
+}
