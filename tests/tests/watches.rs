@@ -176,6 +176,11 @@ async fn the_command_ends_without_success_if_nothing_answers_or_nobody_reads() -
     ensure!(unanswered.error.contains("before any answer"), "{unanswered:?}");
     cluster.sheaf("feed create all --yes", 0).await?;
     cluster.client().await?.batch_put((0..200).map(|at| (format!("key-{at}"), "v".repeat(2_000)))).await?;
+    let mut command = Verb::command()?;
+    command.args(["key", "watch", "--scan", "--until-now", "--addr", &cluster.addresses()[0]]);
+    let mut left = command.stdout(Stdio::piped()).stderr(Stdio::null()).spawn()?;
+    drop(left.stdout.take());
+    assert_eq!(timeout(TIMEOUT, left.wait()).await??.code(), Some(1));
     for (time, has_signal, code) in [("1h", true, 130), ("3s", false, 7)] {
         let mut command = Verb::command()?;
         command.args(["key", "watch", "--scan", "--exit-after", time, "--addr", &cluster.addresses()[0]]);

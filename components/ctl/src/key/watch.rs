@@ -109,7 +109,7 @@ impl Watching<'_> {
                 next => next?,
             };
             if args.scan && self.cursor.is_none() && !self.scan(range.clone()).await? {
-                return Ok(());
+                return self.on_reader_gone();
             }
             let (ts, place) = (next.resolved_ts(), next.cursor.to_string());
             let mark = args.progress.then(|| json!({ "type": "progress", "ts": ts.to_string(), "time": Moment(ts.time().0), "cursor": place }));
@@ -119,7 +119,7 @@ impl Watching<'_> {
                 .print(next.changes.iter().map(|it| line(it, args.key_format)).chain(mark))
                 .await?
             {
-                return Ok(());
+                return self.on_reader_gone();
             }
             self.on_printed();
             if end.is_some_and(|end| end <= ts) {
@@ -166,7 +166,7 @@ impl Watching<'_> {
     async fn cut_off(&mut self, code: Code) -> Result<()> {
         match timeout(LAST_LINES_WAIT, self.printer.finish()).await {
             Ok(Ok(true)) => self.on_printed(),
-            Ok(finished) => return finished.map(drop),
+            Ok(finished) => return finished.and_then(|_| self.on_reader_gone()),
             Err(_) => {
                 return Err(Failure::new(
                     code,
@@ -186,6 +186,12 @@ impl Watching<'_> {
         } else {
             Ok(())
         }
+    }
+
+    /// A reader may leave (`| head`), but then the command has not caught up.
+    fn on_reader_gone(&self) -> Result<()> {
+        let text = "the reader has gone before the watch has caught up";
+        (!self.args.until_now).then_some(()).ok_or_else(|| Failure::new(Code::Failed, text))
     }
 
     fn on_printed(&mut self) {
