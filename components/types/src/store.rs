@@ -135,7 +135,7 @@ pub struct ClusterSettings {
     pub feeds: Box<Feeds>,
     /// The time for which journals keep a change. `None`: [`Feeds::LIFE`].
     pub change_life: Option<Duration>,
-    /// Empty without feeds.
+    /// They grow only while there are feeds.
     pub undated: Undated,
     /// Rights by the name of a certificate. They replace those that the certificate itself names.
     pub grants: BTreeMap<String, Rights>,

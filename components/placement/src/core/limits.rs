@@ -26,6 +26,9 @@ pub(crate) const TSO_WINDOW_MIN_MS: u64 = 1_000;
 /// The commits that fit into that window. The bound is raised when half of it is left, so that no caller waits.
 pub(crate) const TSO_WINDOW_COMMITS: u32 = 4;
 
+/// The time that becomes undated at once while the clock is behind the timestamps. Each step changes the settings of all stores.
+pub(crate) const UNDATED_STEP_MS: u64 = 60_000;
+
 /// The longest time without timestamps that passes for a failover. A longer one may be a clock that has jumped ahead.
 pub(crate) const TSO_PAUSE_MAX_MS: u64 = 10_000;
 

@@ -3,7 +3,7 @@
 
 use crate::WallTime;
 
-/// The most spans that are kept apart. Each store has them in its settings, and each segment of a backup in its header.
+/// The most spans that are kept apart. Each store has them in its settings.
 const SPANS_MAX: usize = 32;
 
 /// Spans of time, ascending and apart. The first time of each still counts as dated, and so does its last.
@@ -37,7 +37,7 @@ impl Undated {
         froms.zip(tos).filter(|(from, to)| from <= to)
     }
 
-    /// Adds a span. If there are too many, the two nearest become one.
+    /// Adds a span. If there are too many, the two oldest become one.
     pub fn add(&mut self, from: WallTime, to: WallTime) {
         let spans = &mut self.0;
         spans.push((from, to.max(from)));
@@ -47,9 +47,8 @@ impl Undated {
             joined.1 = if overlaps { joined.1.max(next.1) } else { joined.1 };
             overlaps
         });
-        let nearest = (1..spans.len()).min_by_key(|at| spans[*at].0.0 - spans[at - 1].1.0);
-        if let Some(at) = nearest.filter(|_| spans.len() > SPANS_MAX) {
-            spans[at - 1].1 = spans.remove(at).1;
+        if spans.len() > SPANS_MAX {
+            spans[0].1 = spans.remove(1).1;
         }
     }
 
@@ -94,10 +93,10 @@ mod tests {
 
     #[test]
     fn no_undated_time_is_forgotten_when_spans_are_too_many() {
-        let starts = || (1..100).map(|number| number * number * 10);
+        let starts = || (1..100).map(|number| number * 10);
         let undated = of(starts().map(|from| (from, from + 2)));
         assert_eq!(undated.spans().len(), SPANS_MAX);
         assert!(starts().all(|from| undated.find(WallTime(from + 1)).is_some()));
-        assert!(undated.find(WallTime(98 * 98 * 10 + 3)).is_none(), "the widest gap stays");
+        assert!(undated.find(WallTime(983)).is_none(), "the newest gap stays");
     }
 }

@@ -21,7 +21,10 @@ use crate::core::{
         protocol::{Caller, Response},
         request::LeaderAnswer,
     },
-    limits::{TSO_BATCH_MAX, TSO_PAUSE_MAX_MS, TSO_WINDOW_COMMITS, TSO_WINDOW_MIN_MS, TSO_WINDOW_MS},
+    limits::{
+        TSO_BATCH_MAX, TSO_PAUSE_MAX_MS, TSO_WINDOW_COMMITS, TSO_WINDOW_MIN_MS, TSO_WINDOW_MS,
+        UNDATED_STEP_MS,
+    },
     state::{
         rows::Row,
         tso::{NotNow, Tso},
@@ -132,27 +135,33 @@ impl Timestamps {
     }
 
     fn undated(&self, Cluster { now, settings, .. }: &Cluster, is_bound_raised: bool) -> Undated {
+        let (mut undated, lead_ms) = (settings.undated.clone(), self.tso.lead_ms(*now));
+        if lead_ms == 0 && settings.restore.is_none() {
+            undated.close(now.wall);
+        }
         let first_feed_ms = settings.feeds.list.iter().map(|feed| feed.id).min();
         let Some(first_feed_ms) =
             first_feed_ms.filter(|_| settings.cluster_version.has(Feature::UndatedTimes))
         else {
-            return Undated::default();
+            return undated;
         };
-        let mut undated = settings.undated.clone();
-        match self.tso.lead_ms(*now) {
-            // No client can see the partial data of a restore.
-            _ if settings.restore.is_some() => undated.add(now.wall, Undated::OPEN),
-            0 => undated.close(now.wall),
-            1..=TSO_WINDOW_MS => {}
-            _ => undated.add(now.wall, Undated::OPEN),
-        }
-        // Stores with feeds ask all the time. The leader before this one may have ended anywhere in its window.
+        // The leader before this one may have ended anywhere in its window.
         let last_ms = self.tso.last().physical_ms;
+        let last_dated = WallTime(last_ms.saturating_sub(if self.has_given { 0 } else { TSO_WINDOW_MS }));
+        if lead_ms > TSO_WINDOW_MS {
+            undated.add(last_dated, Undated::OPEN);
+            // The present clock may be the wrong one, by years. So only the times that it has shown lose their date.
+            if undated.find(now.wall).is_none_or(|(_, to)| to.0 - now.wall.0 < UNDATED_STEP_MS / 2) {
+                undated.add(WallTime(now.wall.0.saturating_sub(1)), WallTime(now.wall.0 + UNDATED_STEP_MS));
+            }
+        }
+        // Stores with feeds ask all the time.
         if is_bound_raised && now.wall.0 > last_ms.max(first_feed_ms).saturating_add(TSO_PAUSE_MAX_MS) {
-            undated.add(
-                WallTime(last_ms.saturating_sub(if self.has_given { 0 } else { TSO_WINDOW_MS })),
-                now.wall,
-            );
+            undated.add(last_dated.max(WallTime(first_feed_ms)), now.wall);
+        }
+        // No client can see the partial data of a restore.
+        if settings.restore.is_some() {
+            undated.add(now.wall, Undated::OPEN);
         }
         undated
     }
