@@ -142,6 +142,8 @@ async fn the_time_of_an_earlier_restore_is_not_offered() -> Result<()> {
     let ended_ms = now_ms();
     follower.kill().await?;
     cluster.sheaf(&format!("backup follow {place} --exit-after 2s"), 0).await?;
+    // The repository knows of that time also when the feed is gone.
+    cluster.sheaf("feed drop backup --yes", 0).await?;
     let [[_, from], [to, _]] = offered(&place).await?[..] else { anyhow::bail!("the times have no gap") };
     ensure!(began_ms <= from && to <= ended_ms + CLOCK_ERROR_MS, "{from} to {to}");
     cluster.sheaf(&format!("backup restore {place} --at {} --replace --yes", from.midpoint(to)), 4).await?;

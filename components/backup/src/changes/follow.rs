@@ -1,11 +1,11 @@
 //! The procedure that saves a feed. Its only state is the newest segment, so it resumes on any machine.
 
-use std::{convert::Infallible, ops::ControlFlow, pin::pin, time::Duration};
+use std::{cell::RefCell, convert::Infallible, ops::ControlFlow, pin::pin, time::Duration};
 
 use futures::future::{Either, select};
 use types::{WallTime, feed::Position};
 
-use super::{Link, Segment, listing::Hour, put_change, timeline::bases};
+use super::{Link, Segment, listing::Hour, put_change, timeline::bases, undated::Saved};
 use crate::{
     Created, Error, Objects, Progress, Repository, Result, Source, Stores, Times,
     limits::{BASE_CHECK_INTERVAL, BASE_PAUSE, SEGMENT_BYTES, SEGMENT_TIME},
@@ -36,16 +36,20 @@ impl<O: Objects> Repository<O> {
         let cluster_id = source.options().origin.cluster_id;
         self.check_owner(&cluster_id).await?;
         self.take_for(&cluster_id).await?;
+        let undated = RefCell::new(self.undated().await?);
         let mut known = self.last_intact(stores, source.feed_id()).await?;
         loop {
             let begun = match known.take() {
                 // At once, and ahead of the look for a backup, which lists all changes since that backup.
-                Some(after) => self.save_one(stores, source, after, Duration::ZERO).await?,
-                None => ControlFlow::Continue(self.begin(stores, source).await?),
+                Some(after) => self.save_one(stores, source, &undated, after, Duration::ZERO).await?,
+                None => ControlFlow::Continue(self.begin(stores, source, &undated).await?),
             };
             if let ControlFlow::Continue(after) = begun {
                 let base = self.keep_base(stores, source, progress);
-                select(Box::pin(self.save(stores, source, after)), Box::pin(base)).await.factor_first().0?;
+                select(Box::pin(self.save(stores, source, &undated, after)), Box::pin(base))
+                    .await
+                    .factor_first()
+                    .0?;
             }
             source.on_event(FollowEvent::FellBehind);
             stores.sleep(BASE_PAUSE).await;
@@ -72,15 +76,28 @@ impl<O: Objects> Repository<O> {
     }
 
     /// Writes an empty segment at the present position, to which the next backup links.
-    async fn begin(&self, stores: &impl Stores, source: &impl Source) -> Result<Position> {
+    async fn begin(
+        &self,
+        stores: &impl Stores,
+        source: &impl Source,
+        undated: &RefCell<Saved>,
+    ) -> Result<Position> {
         let (_, first) = source.next(None).await?.ok_or_else(|| Error::port("the feed was dropped"))?;
-        self.write(stores, source, [first, first], &[]).await?;
+        self.write(stores, source, undated, [first, first], &[]).await?;
         Ok(first)
     }
 
     /// Writes segments until changes are gone, or the source fails.
-    async fn save(&self, stores: &impl Stores, source: &impl Source, mut from: Position) -> Result<()> {
-        while let ControlFlow::Continue(to) = self.save_one(stores, source, from, SEGMENT_TIME).await? {
+    async fn save(
+        &self,
+        stores: &impl Stores,
+        source: &impl Source,
+        undated: &RefCell<Saved>,
+        mut from: Position,
+    ) -> Result<()> {
+        while let ControlFlow::Continue(to) =
+            self.save_one(stores, source, undated, from, SEGMENT_TIME).await?
+        {
             from = to;
         }
         Ok(())
@@ -92,6 +109,7 @@ impl<O: Objects> Repository<O> {
         &self,
         stores: &impl Stores,
         source: &impl Source,
+        undated: &RefCell<Saved>,
         from: Position,
         time: Duration,
     ) -> Result<ControlFlow<(), Position>> {
@@ -115,7 +133,7 @@ impl<O: Objects> Repository<O> {
             }
         }
         if to > from {
-            self.write(stores, source, [from, to], &bytes).await?;
+            self.write(stores, source, undated, [from, to], &bytes).await?;
             source.on_event(FollowEvent::Saved(to));
         }
         end.map_or(Ok(ControlFlow::Continue(to)), |end| end.map(ControlFlow::Break))
@@ -125,11 +143,13 @@ impl<O: Objects> Repository<O> {
         &self,
         stores: &impl Stores,
         source: &impl Source,
+        undated: &RefCell<Saved>,
         [from, to]: [Position; 2],
         changes: &[u8],
     ) -> Result<()> {
         // After the last change, so that the header has every name which the changes use.
         let origin = stores.origin().await.unwrap_or_else(|| source.options().origin);
+        self.save_undated(&origin, undated).await?;
         self.put_segment(Segment { feed_id: source.feed_id(), to, from, size_bytes: 0 }, origin, changes)
             .await
     }

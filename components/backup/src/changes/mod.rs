@@ -18,6 +18,7 @@ mod listing;
 pub(crate) mod roll;
 pub(crate) mod scratch;
 pub(crate) mod timeline;
+mod undated;
 
 use std::collections::BTreeMap;
 
@@ -72,9 +73,6 @@ pub(crate) struct Header {
     /// As in a manifest.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) roles: BTreeMap<String, String>,
-    /// All spans of milliseconds so far that timestamps do not tell.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    undated: Vec<[u64; 2]>,
 }
 
 impl Segment {
@@ -118,14 +116,12 @@ impl<O: Objects> Repository<O> {
     async fn put_segment(
         &self,
         segment: Segment,
-        Origin { cluster_id, keyspaces, roles, undated, .. }: Origin,
+        Origin { cluster_id, keyspaces, roles, .. }: Origin,
         changes: &[u8],
     ) -> Result<()> {
         let name = segment.name();
-        let undated = undated.spans().iter().map(|(from, to)| [from.0, to.0]).collect();
-        let header =
-            serde_json::to_vec(&Header { name: name.clone(), cluster_id, keyspaces, roles, undated })
-                .expect("all keys of maps are strings");
+        let header = serde_json::to_vec(&Header { name: name.clone(), cluster_id, keyspaces, roles })
+            .expect("all keys of maps are strings");
         let len = u32::try_from(header.len()).expect("keyspaces and roles are few").to_be_bytes();
         self.objects.put(&name, self.seal(&name, &[&len[..], &header, changes].concat())).await
     }

@@ -1,11 +1,9 @@
 //! The times that a repository can restore. Every command learns them from a [`Timeline`].
 
-use std::collections::BTreeSet;
-
 use types::{WallTime, feed::Undated, txn::Timestamp};
 
 use super::{Link, Segment, listing::Hour};
-use crate::{BackupId, Entry, Error, Objects, Repository, Result, State, error::if_usable};
+use crate::{BackupId, Entry, Error, Objects, Repository, Result, State};
 
 /// The times to which a backup can be rolled forward, both included.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -71,28 +69,11 @@ impl<O: Objects> Repository<O> {
             let to = link.chain(&segments).last()?.to.resolved_ts().next().time();
             Some(Window { id, from: link.first_time(), to }).filter(|it| it.from <= it.to)
         };
-        let mut spans = Vec::new();
-        for feed_id in BTreeSet::from_iter(bases.iter().map(|(_, link)| link.feed_id)) {
-            spans.extend(self.undated_in(feed_id).await?);
-        }
-        Ok(Timeline {
-            windows: bases.iter().filter_map(of).collect(),
-            undated: spans.into_iter().collect(),
-            segments,
-        })
-    }
-
-    /// Reads the undated times of a feed from its newest segment: a correction of the clocks concerns earlier times too.
-    async fn undated_in(&self, feed_id: u64) -> Result<Vec<(WallTime, WallTime)>> {
-        for segment in self.newest_segments(Some(feed_id)).await?.into_iter().rev() {
-            if let Some(content) = if_usable(self.segment(segment).await)? {
-                // An open span ends with its feed.
-                let end_ms = segment.to.ts.time().0 + 2;
-                let spans = content.header.undated.into_iter();
-                return Ok(spans.map(|[from, to]| (WallTime(from), WallTime(to.min(end_ms)))).collect());
-            }
-        }
-        Ok(Vec::new())
+        let windows = Vec::from_iter(bases.iter().filter_map(of));
+        let undated = if windows.is_empty() { Some(Undated::default()) } else { self.undated().await?.1 };
+        // Without that list, no time of day is certain.
+        let all = || Undated::from_iter([(WallTime(0), Undated::OPEN)]);
+        Ok(Timeline { windows, segments, undated: undated.unwrap_or_else(all) })
     }
 }
 
@@ -118,7 +99,10 @@ impl Timeline {
 
     /// Returns the timestamp of a time of day.
     pub fn timestamp_of(&self, time: WallTime) -> Result<Timestamp> {
-        self.undated.find(time).map_or(Ok(Timestamp::at(time)), |_| Err(Error::Undated(self.offered())))
+        match self.undated.find(time) {
+            None => Ok(Timestamp::at(time)),
+            Some(_) => Err(Error::Undated(self.offered())),
+        }
     }
 }
 

@@ -43,9 +43,9 @@ pub struct Origin {
     /// The numbers of the keyspaces by name, with `DEFAULT`. Empty without keyspaces, and below cluster version 4.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub keyspaces: BTreeMap<String, u32>,
-    /// Only segments keep them.
+    /// Behind the revision of their settings. A continuous backup keeps them in objects of their own.
     #[serde(skip)]
-    pub undated: types::feed::Undated,
+    pub undated: (u64, types::feed::Undated),
 }
 
 /// The keys of one region.

@@ -144,15 +144,16 @@ impl Followed<'_> {
     async fn conclude(&self) -> Result<Code> {
         let look = async {
             let entries = self.repository.catalog(None).await?;
-            backup::Result::Ok((self.repository.timeline(&entries, Times::Latest).await?.latest(), entries))
+            backup::Result::Ok((self.repository.timeline(&entries, Times::Latest).await?, entries))
         };
-        let (latest, entries) = timeout(LAST_LOOK_TIMEOUT, Box::pin(look)).await.map_err(|_| {
+        let (timeline, entries) = timeout(LAST_LOOK_TIMEOUT, Box::pin(look)).await.map_err(|_| {
             Failure::new(
                 Code::Failed,
                 "the repository does not show in time whether the last changes can be restored",
             )
             .hint("look at `sheaf backup list`")
         })??;
+        let latest = timeline.latest();
         let tell = async {
             self.record(&entries).await;
             if let Some(latest) = latest {
@@ -162,7 +163,10 @@ impl Followed<'_> {
         drop(timeout(LAST_REPORT_TIMEOUT, Box::pin(tell)).await);
         let warning = match latest {
             Some(latest) if self.stop_ts.get().is_some_and(|ts| ts.time() < latest) => {
-                print_line(&format!("The last time that can be restored is {}.", exact(latest)));
+                print_line(&match timeline.timestamp_of(latest) {
+                    Ok(_) => format!("The last time that can be restored is {}.", exact(latest)),
+                    Err(_) => "All changes are saved. Restore them with --at latest, because their time of day is not known.".to_owned(),
+                });
                 return Ok(Code::Done);
             }
             Some(latest) => format!("no time after {} can be restored", exact(latest)),

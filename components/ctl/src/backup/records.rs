@@ -35,6 +35,9 @@ impl Records {
 
     pub(crate) fn continuous_backup(&self) -> Option<String> {
         self.0.feeds.list.iter().any(|feed| !feed.saved_ts.is_zero()).then(|| match self.backed_up_to() {
+            Some(moment) if self.0.undated.find(types::WallTime(moment.0)).is_some() => {
+                "The continuous backup can restore its newest changes only with --at latest: see `sheaf backup list`.".to_owned()
+            }
             Some(moment) => format!("The continuous backup can restore times up to {moment}."),
             None => "The continuous backup can restore no time yet.".to_owned(),
         })

@@ -545,7 +545,7 @@ fn origin_of(row: &SettingsRow) -> Origin {
         keyspaces: super::keyspaces::names(&settings),
         settings: setting::values(row),
         roles: super::roles::in_words(&settings.grants),
-        undated: settings.undated,
+        undated: (settings.revision, settings.undated),
     }
 }
 

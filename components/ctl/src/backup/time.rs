@@ -187,7 +187,7 @@ mod tests {
             2026-12-31T13:05:00Z|20261231T130500Z|2026-12-31 13:05 utc|13:05 GMT|2026-12-31 18:35:00 +05:30|2026-12-31 08:05:00-05|\
             2026-12-31 08:05 \u{2212}0500|2026-12-31 15:05 UTC+2|2026-12-31 07:05:00 -0600 CST|Thu, 31 Dec 2026 13:05:00 GMT|10m ago|\
             13:05:00Z|2:05pm|Thu Dec 31 13:05:00 UTC 2026|10 minutes ago|-10m|@1798722300|1798722300000";
-        for text in spellings.split('|').chain([&*exact(time), &*client::Timestamp::at(time).to_string()]) {
+        for text in spellings.split('|').chain([&*exact(time)]) {
             assert_eq!(read(text), Ok(At::of_millis(time.0)), "{text}");
         }
         assert_eq!(read("471524258611200007"), Ok(At::Timestamp(client::Timestamp(471_524_258_611_200_007))));

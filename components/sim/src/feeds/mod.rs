@@ -117,6 +117,11 @@ impl Feeds {
         self.shared.counts.get()
     }
 
+    #[must_use]
+    pub fn undated(&self) -> Undated {
+        self.shared.undated.borrow().1.clone()
+    }
+
     /// Returns whether the consumers have passed every change so far. There is no feed below cluster version 4.
     pub(crate) fn have_caught_up(&self, newest: Position) -> bool {
         self.shared.feeds.borrow().revision == 0 || self.shared.reached.borrow().iter().all(|it| *it > newest)

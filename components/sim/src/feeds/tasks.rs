@@ -224,7 +224,7 @@ impl Source for Shared {
         let now = WallTime(self.port.time().0 / 1_000_000);
         // Such a backup differs most from any single moment.
         CreateOptions {
-            origin: Origin { undated: self.undated.borrow().1.clone(), ..Origin::default() },
+            origin: Origin { undated: self.undated.borrow().clone(), ..Origin::default() },
             now,
             guarantee: Guarantee::PerRegion,
             bytes_per_second: 0,

@@ -73,15 +73,30 @@ fn a_restore_has_its_time_although_placement_has_changed_its_leader() -> Result<
     })
 }
 
-/// Timestamps stay ahead for ten times the error of the clocks, or follow the wrong time until it is corrected.
+#[test]
+fn the_times_before_all_clocks_were_behind_keep_their_dates() -> Result<(), Violation> {
+    restore_around(|scene| {
+        let before = scene.world.now().wall();
+        pass(scene, Duration::from_secs(4))?;
+        let during = set_all_clocks_wrong(scene, -86_400_000)?;
+        let undated = scene.feeds.as_ref().expect("it has a feed").undated();
+        assert!(undated.find(before).is_none() && undated.find(during).is_some(), "{undated:?}");
+        Ok(())
+    })
+}
+
+/// Returns a true time from the middle of that episode.
+fn set_all_clocks_wrong(scene: &mut Scene, by_ms: i64) -> Result<types::WallTime, Violation> {
+    let middle = (scene.world.now() + Duration::from_secs(2)).wall();
+    for by_ms in [by_ms, -by_ms] {
+        scene.world.hosts().for_each(|host| scene.world.clock(host).jump_wall(by_ms));
+        pass(scene, Duration::from_secs(4))?;
+    }
+    Ok(middle)
+}
+
+/// Timestamps stay ahead for ten times the error of the clocks.
 #[test]
 fn a_restore_has_its_time_or_refuses_it_after_all_clocks_were_wrong() -> Result<(), Violation> {
-    [300_000, -300_000].into_iter().try_for_each(|by_ms| {
-        restore_around(|scene| {
-            [by_ms, -by_ms].into_iter().try_for_each(|by_ms| {
-                scene.world.hosts().for_each(|host| scene.world.clock(host).jump_wall(by_ms));
-                pass(scene, Duration::from_secs(4))
-            })
-        })
-    })
+    restore_around(|scene| set_all_clocks_wrong(scene, 300_000).map(drop))
 }
