@@ -7,7 +7,7 @@
 use std::{
     sync::{
         Arc,
-        atomic::{AtomicU64, AtomicUsize, Ordering},
+        atomic::{AtomicU32, AtomicU64, AtomicUsize, Ordering},
     },
     time::Duration,
 };
@@ -30,13 +30,15 @@ const LEDGER_PART: u64 = 8;
 /// The time for which slow connections yield after another request has found no room. Clients retry within it.
 const SHORTAGE_LIFE: Duration = Duration::from_secs(3);
 
-/// The time for which a connection counts as slow after a slow upload.
+/// The time for which a connection counts as slow after a slow upload. It doubles with each one that has to yield, so that
+/// slow connections do not end each other's uploads for ever.
 const SLOWNESS_LIFE: Duration = Duration::from_secs(60);
 
 /// The memory account of one connection.
 pub(crate) struct ConnectionMemory {
     store: Arc<StoreMemory>,
     slow_upload: LastTime,
+    yield_count: AtomicU32,
     own_bytes: AtomicUsize,
     /// For requests, and for answers.
     reserved_bytes: Mutex<[u64; 2]>,
@@ -66,6 +68,7 @@ impl ConnectionMemory {
         Arc::new(ConnectionMemory {
             store,
             slow_upload: LastTime::default(),
+            yield_count: AtomicU32::new(0),
             own_bytes,
             reserved_bytes,
             usage,
@@ -110,15 +113,20 @@ impl ConnectionMemory {
         true
     }
 
-    /// A slow connection waits its turn instead, or two of them would end each other's uploads for ever.
+    fn is_slow(&self) -> bool {
+        let factor = 2_u32.saturating_pow(self.yield_count.load(Ordering::Relaxed));
+        self.slow_upload.is_within(SLOWNESS_LIFE * factor)
+    }
+
+    /// A slow connection waits its turn instead.
     fn note_shortage(&self, account: Account, shortage: &LastTime) {
-        if account == Account::Requests && !self.slow_upload.is_within(SLOWNESS_LIFE) {
+        if account == Account::Requests && !self.is_slow() {
             shortage.note();
         }
     }
 
     fn must_yield(&self) -> bool {
-        self.slow_upload.is_within(SLOWNESS_LIFE)
+        self.is_slow()
             && [&self.store.shortage, &self.usage.host.shortage].iter().any(|it| it.is_within(SHORTAGE_LIFE))
     }
 
@@ -186,7 +194,9 @@ impl HeldBytes {
     pub(super) fn on_slow_upload(&self) -> bool {
         self.reservation.as_ref().is_some_and(|it| it.bytes() > 0) && {
             self.memory.slow_upload.note();
-            self.memory.must_yield()
+            let must_yield = self.memory.must_yield();
+            self.memory.yield_count.fetch_add(u32::from(must_yield), Ordering::Relaxed);
+            must_yield
         }
     }
 
