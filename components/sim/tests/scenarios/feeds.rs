@@ -7,7 +7,7 @@ use super::*;
 #[test]
 fn consumers_get_every_change_or_fall_behind_and_backups_roll_forward() -> Result<(), Violation> {
     let mut counts = Vec::new();
-    for seed in script::by_tier(1..5, 1..41) {
+    for seed in 1..41 {
         let mut world =
             machines(seed, HOST_COUNT, store::Config { has_lease_reads: seed % 4 == 0, ..short_logs() });
         world.stall_engine_calls();
@@ -18,6 +18,10 @@ fn consumers_get_every_change_or_fall_behind_and_backups_roll_forward() -> Resul
         scene.feeds = Some(Feeds::begin(&mut scene.world, seed, workload.key_count, true));
         play_faults(&mut scene).inspect_err(|_| println!("seed {seed}"))?;
         counts.extend(scene.feeds.map(|feeds| feeds.counts()));
+        // Stores hold rows back after most faults, so only some seeds have a consumer that falls behind.
+        if seed >= script::by_tier(4, 40) && counts.iter().any(|it| it.falls > 0) {
+            break;
+        }
     }
     assert!(counts.iter().any(|it| it.changes > 100 && it.restores > 0), "{counts:?}");
     assert!(counts.iter().any(|it| it.falls > 0), "{counts:?}");
