@@ -3,7 +3,7 @@
 
 use std::{env, path::Path, time::Duration};
 
-use client::{Client, Credentials, KeyRange, Options, Pair, SessionOptions, Ttl, core::Work};
+use client::{Client, Credentials, Edit, KeyRange, Options, Pair, SessionOptions, Ttl, core::Work};
 
 type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
 
@@ -19,7 +19,8 @@ async fn run_all(client: &Client) -> Result<()> {
     compare_and_swap(client).await?;
     time_to_live(client).await?;
     write_until_known(client).await?;
-    session_reads(client).await
+    session_reads(client).await?;
+    share_a_lock(client).await
 }
 
 async fn connect(addresses: &[String], certs: Option<&Path>) -> Result<Client> {
@@ -52,6 +53,40 @@ async fn time_to_live(client: &Client) -> Result<()> {
     Ok(())
 }
 
+const LOCK: &str = "lock/report";
+const LOCK_TTL: Duration = Duration::from_secs(5);
+
+async fn acquire(client: &Client, holder: &str) -> Result<()> {
+    // The watch begins before the first attempt, so it misses no release and no expiry.
+    let mut watch = client.watch(KeyRange::new(LOCK, format!("{LOCK}\0")), None);
+    watch.next().await?;
+    while !client.compare_and_swap_with_ttl(LOCK, None, holder.to_owned(), LOCK_TTL).await?.is_swapped {
+        while watch.next().await?.changes.iter().all(|change| matches!(change.edit, Edit::Put { .. })) {}
+    }
+    Ok(())
+}
+
+/// Returns false if the lock is lost.
+async fn renew(client: &Client, holder: &str) -> Result<bool> {
+    let own = Some(holder.to_owned().into());
+    Ok(client.compare_and_swap_with_ttl(LOCK, own, holder.to_owned(), LOCK_TTL).await?.is_swapped)
+}
+
+/// Returns false if the lock was lost before.
+async fn release(client: &Client, holder: &str) -> Result<bool> {
+    Ok(client.compare_and_swap(LOCK, Some(holder.to_owned().into()), None).await?.is_swapped)
+}
+
+async fn share_a_lock(client: &Client) -> Result<()> {
+    acquire(client, "ada").await?;
+    assert!(renew(client, "ada").await?);
+    // Ada stops renewing, so Bob gets the lock when it has expired.
+    acquire(client, "bob").await?;
+    assert!(!renew(client, "ada").await? && !release(client, "ada").await?);
+    assert!(release(client, "bob").await?);
+    Ok(())
+}
+
 async fn write_until_known(client: &Client) -> Result<()> {
     let pair = Pair { key: "order/17".into(), value: "paid".into(), ttl_seconds: 0 };
     let mut write = client.begin(Work::Put(pair));
@@ -80,6 +115,8 @@ mod checks {
 
     use super::{Duration, Result, connect, run_all, write_until_known};
 
+    const FEED: &str = "feed create locks --prefix lock/ --yes";
+
     #[test]
     fn the_manual_shows_this_program() {
         let blocks = include_str!("../../docs/manual/clients.md").split("```rust\n").skip(1);
@@ -92,10 +129,12 @@ mod checks {
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn the_program_runs_with_and_without_tls() -> Result<()> {
         let cluster = Cluster::start(Options { stores: 1, ..Options::default() }).await?;
+        cluster.sheaf(FEED, 0).await?;
         run_all(&connect(&cluster.addresses(), None).await?).await?;
 
         let cluster = Cluster::start(Options { has_tls: true, ..Options::default() }).await?;
         cluster.cert("client app")?;
+        cluster.sheaf(FEED, 0).await?;
         run_all(&connect(&cluster.addresses(), Some(&cluster.certs("app"))).await?).await
     }
 
