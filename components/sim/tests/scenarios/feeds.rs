@@ -102,5 +102,10 @@ fn set_all_clocks_wrong(scene: &mut Scene, by_ms: i64) -> Result<types::WallTime
 /// Timestamps stay ahead for ten times the error of the clocks.
 #[test]
 fn a_restore_has_its_time_or_refuses_it_after_all_clocks_were_wrong() -> Result<(), Violation> {
-    restore_around(|scene| set_all_clocks_wrong(scene, 300_000).map(drop))
+    restore_around(|scene| {
+        let shown = types::WallTime(set_all_clocks_wrong(scene, 300_000)?.0 + 300_000);
+        let undated = scene.feeds.as_ref().expect("it has a feed").undated();
+        assert!(undated.find(shown).is_some(), "{undated:?}");
+        Ok(())
+    })
 }

@@ -149,8 +149,11 @@ impl Timestamps {
         let last_ms = self.tso.last().physical_ms;
         let last_dated = WallTime(last_ms.saturating_sub(if self.has_given { 0 } else { TSO_WINDOW_MS }));
         if lead_ms > TSO_WINDOW_MS {
-            undated.add(last_dated, Undated::OPEN);
-            // The present clock may be the wrong one, by years. So only the times that it has shown lose their date.
+            // A jump back into the times that one as long has skipped corrects it.
+            let is_correction =
+                undated.find(now.wall).is_some_and(|(from, to)| to.0 - from.0 >= lead_ms - TSO_WINDOW_MS);
+            undated.add(if is_correction { now.wall } else { last_dated }, Undated::OPEN);
+            // Otherwise the present clock may be the wrong one, by years. So only the times that it has shown lose their date.
             if undated.find(now.wall).is_none_or(|(_, to)| to.0 - now.wall.0 < UNDATED_STEP_MS / 2) {
                 undated.add(WallTime(now.wall.0.saturating_sub(1)), WallTime(now.wall.0 + UNDATED_STEP_MS));
             }
