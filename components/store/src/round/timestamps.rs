@@ -86,9 +86,14 @@ impl TimestampWaits {
 impl RaftWorker {
     /// Decides about the writes that have waited for this timestamp. `None`: placement has given none.
     pub(super) fn on_timestamp(&mut self, timestamp: Option<u64>) {
-        self.shared.health.on_timestamp_question(self.shared.clock.monotonic(), timestamp);
+        let now = self.shared.clock.monotonic();
+        self.shared.health.on_timestamp_question(now, timestamp);
         self.timestamp_waits.is_answering = true;
-        for (admitted, need) in std::mem::take(&mut self.timestamp_waits.asked) {
+        for (mut admitted, need) in std::mem::take(&mut self.timestamp_waits.asked) {
+            // The region's queue would take this wait for an overload, and refuse every write while placement is far away.
+            let waited = now.since(std::mem::replace(&mut admitted.arrived, now));
+            let timeout = &mut admitted.proposal.context.timeout;
+            *timeout = timeout.map(|it| it.saturating_sub(waited));
             let region_id = admitted.proposal.context.region_id;
             let peer = self.peers.get_mut(&region_id);
             let decided = match (timestamp, need) {

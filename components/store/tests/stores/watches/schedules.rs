@@ -111,3 +111,14 @@ fn the_last_row_is_trimmed_and_its_region_merges_and_splits() {
     assert!(matches!(late.drain(&mut cluster), Err(WatchError::FellBehind(_))));
     assert_eq!(recent.drain(&mut cluster).as_deref(), Ok("z=kept"));
 }
+
+#[test]
+fn the_wait_for_a_distant_placement_is_no_overload() {
+    let mut cluster = with_feed(KeyRange::ALL);
+    let last = cluster.placement.last_timestamp.lock().unwrap().take().unwrap();
+    let write = start(&mut cluster, CHILD, put("z", "1"));
+    cluster.pass(SECOND);
+    let questions = std::mem::take(&mut *cluster.placement.timestamp_questions.lock().unwrap());
+    questions.into_iter().for_each(|question| question.reply(Ok(last + 1)));
+    assert_eq!(cluster.finish(write), Ok(Outcome::Done));
+}
