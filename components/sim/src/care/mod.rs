@@ -231,7 +231,10 @@ fn remove_wrong_copy(
     };
     // A replica that is pending may only be about to catch up.
     let correct = losses::correct_voters(world, &census::Census::of(world), region);
-    if let Some(worst) = region.peers.iter().max_by_key(rank).filter(|worst| correct != [**worst]) {
+    // Placement never removes the only voter, even beside a learner that is right.
+    let voter_count = region.peers.iter().filter(|peer| peer.role != PeerRole::Learner).count();
+    let removable = region.peers.iter().filter(|peer| voter_count > 1 || peer.role == PeerRole::Learner);
+    if let Some(worst) = removable.max_by_key(rank).filter(|worst| correct != [**worst]) {
         let request = ChangeRequest {
             epoch: Some(region.epoch),
             ..ChangeRequest::new(region.id, RegionChange::RemovePeer(worst.store_id))
