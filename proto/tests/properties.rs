@@ -69,7 +69,7 @@ fn log_command() -> impl Strategy<Value = LogCommand> {
         command,
     });
     (
-        ClusterVersion::FIRST.0..=ClusterVersion::LATEST.0,
+        ClusterVersion::OLDEST_STORED.0..=ClusterVersion::LATEST.0,
         number(),
         number(),
         option::of((number(), number())),

@@ -87,7 +87,7 @@ impl DataDir {
             Err(TryLockError::Error(error)) => return Err(failed(&error)),
         }
         if is_new {
-            write_marker(path, ClusterVersion::FIRST).map_err(|error| failed(&error))?;
+            write_marker(path, ClusterVersion::OLDEST_STORED).map_err(|error| failed(&error))?;
         }
         Ok(DataDir {
             path: path.to_owned(),
@@ -227,7 +227,7 @@ fn read_marker(path: &Path) -> Result<ClusterVersion> {
             format!(
                 "data directory {} has format {other}, and this binary knows the formats {} to {}",
                 path.display(),
-                ClusterVersion::FIRST,
+                ClusterVersion::OLDEST_STORED,
                 ClusterVersion::LATEST
             ),
         )
@@ -262,9 +262,9 @@ mod tests {
     fn the_format_rises_and_never_falls() {
         let folder = tempfile::tempdir().expect("a folder");
         let first = DataDir::open(folder.path()).expect("it is empty");
-        assert_eq!(first.format(), ClusterVersion::FIRST);
+        assert_eq!(first.format(), ClusterVersion::OLDEST_STORED);
         first.raise_format(ClusterVersion::LATEST).expect("the disk works");
-        first.raise_format(ClusterVersion::FIRST).expect("there is nothing to do");
+        first.raise_format(ClusterVersion::OLDEST_STORED).expect("there is nothing to do");
         drop(first);
         assert_eq!(DataDir::open(folder.path()).expect("it is known").format(), ClusterVersion::LATEST);
     }

@@ -46,7 +46,7 @@ fn assert_shrinks(kv: &RocksKv, peak_bytes: u64, pair_count: u64) {
 /// Runs a test with values in tables, and with values in blob files.
 fn in_both_versions(test: impl Fn(&TempDir, ClusterVersion) + Sync) {
     thread::scope(|scope| {
-        for version in [ClusterVersion::FIRST, ClusterVersion::LATEST] {
+        for version in [ClusterVersion::OLDEST_STORED, ClusterVersion::LATEST] {
             let test = &test;
             scope.spawn(move || test(&tempfile::tempdir().expect("a folder"), version));
         }
@@ -63,7 +63,7 @@ fn deleted_keys_leave_the_disk_without_a_flush_by_the_caller() {
     in_both_versions(|folder, version| {
         let kv = open(folder, version);
         let peak_bytes = fill(&kv, VALUE_BYTES);
-        assert_eq!(blob_files(folder).is_empty(), version == ClusterVersion::FIRST);
+        assert_eq!(blob_files(folder).is_empty(), version == ClusterVersion::OLDEST_STORED);
         delete(&kv, (0..PAIR_COUNT).filter(|number| number % 10 != 0));
         assert_shrinks(&kv, peak_bytes, PAIR_COUNT / 10);
     });
@@ -166,7 +166,7 @@ fn large_values_that_no_sample_has_leave_a_full_disk() {
 #[test]
 fn a_deleted_range_leaves_the_disk_after_a_snapshot_that_outlasts_a_pass() {
     let folder = tempfile::tempdir().unwrap();
-    let kv = open(&folder, ClusterVersion::FIRST);
+    let kv = open(&folder, ClusterVersion::OLDEST_STORED);
     let (peak_bytes, pin) = (fill(&kv, VALUE_BYTES), kv.snapshot());
     kv.write(&range_deletion(DELETED)).unwrap();
     kv.reclaim(Reclaim::All);

@@ -270,7 +270,8 @@ fn check(shared: &Shared, open: &LaneOpen) -> Result<(), (&'static str, String)>
         return Err(("other_store", format!("store {} cannot open a lane to this one", open.from_store_id)));
     }
     if !ClusterVersion(open.cluster_version).is_known() {
-        let (first, latest, other) = (ClusterVersion::FIRST, ClusterVersion::LATEST, open.cluster_version);
+        let (first, latest, other) =
+            (ClusterVersion::OLDEST_STORED, ClusterVersion::LATEST, open.cluster_version);
         let text = format!("this store accepts messages of version {first} to {latest}, not {other}");
         return Err(("other_version", text));
     }

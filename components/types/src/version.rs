@@ -186,22 +186,25 @@ impl Feature {
 }
 
 impl ClusterVersion {
-    /// The lowest version that this binary knows.
-    pub const FIRST: ClusterVersion = ClusterVersion(1);
+    /// The lowest version whose directories and log entries this binary reads.
+    pub const OLDEST_STORED: ClusterVersion = ClusterVersion(1);
+
+    /// The lowest version at which a store runs. It migrates an older directory to this one as it opens it.
+    pub const OLDEST_RUNNING: ClusterVersion = ClusterVersion(4);
 
     /// The highest version that this binary knows.
     pub const LATEST: ClusterVersion = ClusterVersion(5);
 
-    /// Reads a field that binaries of the first version leave at zero.
+    /// Reads a version from placement's rows or a message. Rows keep a lower number until they are next written.
     #[must_use]
     pub fn of_field(number: u32) -> ClusterVersion {
-        ClusterVersion(number).max(ClusterVersion::FIRST)
+        ClusterVersion(number).max(ClusterVersion::OLDEST_RUNNING)
     }
 
     /// Returns whether this binary knows the version.
     #[must_use]
     pub fn is_known(self) -> bool {
-        (ClusterVersion::FIRST..=ClusterVersion::LATEST).contains(&self)
+        (ClusterVersion::OLDEST_STORED..=ClusterVersion::LATEST).contains(&self)
     }
 
     /// Returns whether a store may use a feature while this version is active.
@@ -213,7 +216,7 @@ impl ClusterVersion {
 
 impl Default for ClusterVersion {
     fn default() -> ClusterVersion {
-        ClusterVersion::FIRST
+        ClusterVersion::OLDEST_RUNNING
     }
 }
 

@@ -289,7 +289,7 @@ mod tests {
         let command = every_command();
         assert_eq!(decode_command(encode_command(command.clone())), Ok(command));
         let empty = LogCommand {
-            version: ClusterVersion::FIRST,
+            version: ClusterVersion::OLDEST_STORED,
             wall: WallTime(0),
             session_horizon: WallTime(0),
             forgotten_reset: None,
@@ -303,7 +303,7 @@ mod tests {
         let delete = |session| Request { session, owner: 0, command: Command::Delete { key: "k".into() } };
         let requests = stamps.into_iter().map(delete).collect();
         LogCommand {
-            version: ClusterVersion::FIRST,
+            version: ClusterVersion::OLDEST_STORED,
             wall: WallTime(0),
             session_horizon: WallTime(0),
             forgotten_reset: None,
@@ -344,7 +344,7 @@ mod tests {
         let session = Some(SessionStamp { client_id: 9, sequence: 2, low_water_mark: 1, is_part: false });
         let requests = vec![Request { session, owner: 0, command: put }];
         let command = LogCommand {
-            version: ClusterVersion::FIRST,
+            version: ClusterVersion::OLDEST_STORED,
             wall: WallTime(300),
             session_horizon: WallTime(0),
             forgotten_reset: None,

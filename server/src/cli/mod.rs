@@ -174,7 +174,7 @@ fn escaped(mut error: clap::Error) -> clap::Error {
 }
 
 fn print_version(output: &ctl::Output, commit: Option<&str>) -> Result<Code> {
-    let (first, latest) = (ClusterVersion::FIRST.0, ClusterVersion::LATEST.0);
+    let (first, latest) = (ClusterVersion::OLDEST_STORED.0, ClusterVersion::LATEST.0);
     let data = json!({
         "version": VERSION,
         "commit": commit,

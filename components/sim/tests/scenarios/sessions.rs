@@ -110,7 +110,7 @@ fn new_sessions_are_taken_after_clocks_were_years_ahead() -> Result<(), Violatio
 
 #[test]
 fn an_id_that_placement_has_not_given_out_is_refused_in_both_versions() -> Result<(), Violation> {
-    for version in [types::ClusterVersion::FIRST, types::ClusterVersion::LATEST] {
+    for version in [types::ClusterVersion::OLDEST_STORED, types::ClusterVersion::LATEST] {
         let mut world = machines(1, HOST_COUNT, store::Config::default());
         world.hosts().for_each(|host| world.install(host, version));
         let mut scene = begin_in(world, 1, 1)?;

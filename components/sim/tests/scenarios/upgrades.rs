@@ -10,7 +10,7 @@ use types::{ClusterVersion, StoreRecord};
 
 use super::*;
 
-const OLD: ClusterVersion = ClusterVersion::FIRST;
+const OLD: ClusterVersion = ClusterVersion::OLDEST_STORED;
 const NEW: ClusterVersion = ClusterVersion::LATEST;
 const SECOND: Duration = Duration::from_secs(1);
 const LAST: HostId = HostId(HOST_COUNT - 1);

@@ -43,7 +43,7 @@ pub fn save(log: &dyn LogEngine, version: ClusterVersion) -> engine::Result<()> 
 /// Returns the version that a store has saved.
 pub fn saved(log: &dyn LogEngine) -> engine::Result<ClusterVersion> {
     let Some((_, value)) = log.local_rows()?.into_iter().find(|(key, _)| key == ROW) else {
-        return Ok(ClusterVersion::FIRST);
+        return Ok(ClusterVersion::OLDEST_STORED);
     };
     let version = value.as_ref().try_into().ok().map(|bytes| ClusterVersion(u32::from_be_bytes(bytes)));
     version.filter(|version| version.is_known()).ok_or_else(|| engine::Error::Corruption {
@@ -61,6 +61,6 @@ pub fn of_entry(entry: &Entry) -> ClusterVersion {
             codec::decode_command(entry.payload.clone()).map_or(ClusterVersion(u32::MAX), |it| it.version)
         }
         EntryKind::Region if digest_of(entry).is_some() => Feature::Scrub.since(),
-        EntryKind::Region | EntryKind::Configuration | EntryKind::Empty => ClusterVersion::FIRST,
+        EntryKind::Region | EntryKind::Configuration | EntryKind::Empty => ClusterVersion::OLDEST_STORED,
     }
 }

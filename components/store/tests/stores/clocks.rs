@@ -145,7 +145,7 @@ fn values_outlive_a_moment_in_which_all_clocks_are_wrong() {
 
 #[test]
 fn in_version_1_all_requests_agree_on_the_wrong_time_until_the_upgrade() {
-    let mut cluster = three_voters(ClusterVersion::FIRST);
+    let mut cluster = three_voters(ClusterVersion::OLDEST_STORED);
     put_for(&mut cluster, "lock", 3_600);
     set_all_ahead(&mut cluster, DAY_MS);
     put_for(&mut cluster, "other", 0);
@@ -182,7 +182,7 @@ fn a_snapshot_keeps_the_values_that_a_wrong_time_hides() {
 
 #[test]
 fn a_get_does_not_miss_a_lock_whose_renewal_then_succeeds() {
-    for version in [ClusterVersion::FIRST, ClusterVersion::LATEST] {
+    for version in [ClusterVersion::OLDEST_STORED, ClusterVersion::LATEST] {
         let mut cluster = Cluster::three_voters_with_leases(version);
         put_for(&mut cluster, "lock", 1);
         cluster.advance(Duration::from_millis(900));
@@ -203,7 +203,7 @@ fn a_get_does_not_miss_a_lock_whose_renewal_then_succeeds() {
 /// The receiver keeps the first copy of a chunk. If a repeated chunk ended at a later key, the next one would skip pairs.
 #[test]
 fn a_snapshot_loses_nothing_if_values_expire_between_two_copies_of_a_chunk() {
-    let mut cluster = three_voters(ClusterVersion::FIRST);
+    let mut cluster = three_voters(ClusterVersion::OLDEST_STORED);
     cluster.is_forgetful = true;
     let expiry = cluster.now() + Duration::from_secs(60);
     let key = |number: u64| format!("key-{number:02}");

@@ -82,7 +82,7 @@ fn nothing_is_removed_by_a_time_to_which_all_clocks_have_just_jumped() {
 
 #[test]
 fn values_of_version_1_stay_until_version_2_is_active() {
-    let mut cluster = three_voters(ClusterVersion::FIRST);
+    let mut cluster = three_voters(ClusterVersion::OLDEST_STORED);
     put_for(&mut cluster, "old", 1);
     let index = cluster.last_index(FIRST);
     cluster.store(FIRST).remove_expired(FIRST);

@@ -114,7 +114,7 @@ fn a_peer_that_sleeps_takes_little() {
 /// Sleeping regions need no timer, no round of a raft worker and no allocation.
 #[test]
 fn regions_that_sleep_make_no_work() {
-    [ClusterVersion::FIRST, ClusterVersion::LATEST].into_iter().for_each(check_no_work);
+    [ClusterVersion::OLDEST_STORED, ClusterVersion::LATEST].into_iter().for_each(check_no_work);
 }
 
 fn check_no_work(version: ClusterVersion) {

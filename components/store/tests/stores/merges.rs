@@ -358,6 +358,6 @@ fn the_range_of_an_absorbed_region_outlasts_a_loss_of_power() {
 
 #[test]
 fn the_first_cluster_version_has_no_row_for_an_absorbed_region() {
-    let (cluster, version) = merged_at(ClusterVersion::FIRST);
+    let (cluster, version) = merged_at(ClusterVersion::OLDEST_STORED);
     assert_eq!(cluster.store(FIRST).range_at(CHILD, version), None);
 }

@@ -279,7 +279,7 @@ fn an_id_ahead_of_the_time_is_taken_only_if_placement_has_given_it_out() {
 #[test]
 fn a_region_that_has_forgotten_a_made_up_id_takes_sessions_again_in_version_2() {
     let expired = Err(Error::Session(SessionRefusal::Expired));
-    let mut cluster = Cluster::at_version(ClusterVersion::FIRST, 3);
+    let mut cluster = Cluster::at_version(ClusterVersion::OLDEST_STORED, 3);
     cluster.grow_to_three_voters();
     cluster.store(FIRST).set_session_life(Duration::from_secs(5));
     let early = stamp_ahead(&cluster, 0);

@@ -28,7 +28,7 @@ fn no_store_keeps_an_entry_that_every_peer_has() {
 
 #[test]
 fn followers_of_version_1_hear_nothing_of_the_others_and_keep_a_few() {
-    assert_eq!(kept_after_writes(&mut three_voters(ClusterVersion::FIRST)), [0, 10, 10]);
+    assert_eq!(kept_after_writes(&mut three_voters(ClusterVersion::OLDEST_STORED)), [0, 10, 10]);
 }
 
 #[test]

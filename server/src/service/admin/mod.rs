@@ -561,7 +561,7 @@ impl admin_server::Admin for Admin {
         let (request, caller) = audited(request, |call| format!("version {}", call.version));
         let version = ClusterVersion(request.version);
         if !version.is_known() {
-            let (first, latest) = (ClusterVersion::FIRST, ClusterVersion::LATEST);
+            let (first, latest) = (ClusterVersion::OLDEST_STORED, ClusterVersion::LATEST);
             return Err(Status::invalid_argument(format!(
                 "this store knows the versions {first} to {latest}, not {version}"
             )));

@@ -30,7 +30,7 @@ pub(crate) async fn keep(history: Arc<Mutex<History>>, data_dir: Arc<DataDir>) {
 }
 
 pub(crate) async fn save(history: &Mutex<History>, data_dir: &DataDir) {
-    if data_dir.format() == ClusterVersion::FIRST {
+    if data_dir.format() == ClusterVersion::OLDEST_STORED {
         return;
     }
     let (bytes, path) = (encode(&history.lock()), data_dir.history());

@@ -151,7 +151,7 @@ fn commit_at_once(cluster: &mut Cluster, region_id: RegionId, name: &str, newest
 
 #[test]
 fn the_first_version_names_the_next_step() {
-    let mut cluster = Cluster::at_version(ClusterVersion::FIRST, 1);
+    let mut cluster = Cluster::at_version(ClusterVersion::OLDEST_STORED, 1);
     for error in
         [run(&mut cluster, one_phase("a")).unwrap_err(), cluster.read(FIRST, get("a", 9)).unwrap_err()]
     {

@@ -133,7 +133,7 @@ fn an_expiry_is_no_change_until_version_5_is_active() {
 
 #[test]
 fn a_value_of_version_1_goes_without_a_change_because_a_replica_may_lack_it() {
-    let mut cluster = with_large_values(ClusterVersion::FIRST);
+    let mut cluster = with_large_values(ClusterVersion::OLDEST_STORED);
     run(&mut cluster, CHILD, brief("n", 20));
     cluster.upgrade(ClusterVersion::LATEST);
     let mut consumer = watch_all(&mut cluster);
