@@ -63,7 +63,7 @@ mod tests {
             range: &KeyRange::ALL,
             term: Term(1),
             time: crate::RegionTime::default(),
-            version: types::ClusterVersion::LATEST,
+            rules: crate::EntryRules::of(types::ClusterVersion::LATEST),
         };
         let mut round = Round::new();
         let error =

@@ -5,7 +5,7 @@
 use bytes::{Buf, BufMut, Bytes};
 use engine::{KvEngine, KvSnapshot};
 use types::{
-    Feature, KeyRange, Outcome, Query, Region, RegionId, Request,
+    KeyRange, Outcome, Query, Region, RegionId, Request,
     txn::{Timestamp, TxnCommand},
 };
 
@@ -65,7 +65,7 @@ impl<'a> Handler<'a> for Raise<'a> {
     fn apply(&self, scope: &Scope<'_>, engine: &dyn KvEngine, round: &mut Round) -> Result<Outcome> {
         let (key, mut row) = (keys::fence_key(scope.region_id), Vec::new());
         row.put_u64(self.least_owner);
-        if let Some(closed) = self.closed.filter(|_| scope.version.has(Feature::ClosedRanges)) {
+        if let Some(closed) = self.closed.filter(|_| scope.rules.closes_ranges) {
             codec::put_range(closed, &mut row);
         }
         if self.least_owner > 0 && round.get(engine, &key)?.is_none_or(|old| row[..] > old[..]) {
@@ -111,7 +111,7 @@ pub fn apply(
     let outcome = super::apply(&request.command, scope, engine, round)?;
     if request.owner > 0
         && matches!(request.command.txn(), Some(TxnCommand::DeleteRange(_)))
-        && scope.version.has(Feature::RestoreSafePoints)
+        && scope.rules.raises_restored_safe_point
     {
         let fence = Fence::read(scope.region_id, |key| round.get(engine, key))?;
         // Any client can name an owner, but only an operator sets the fence, and never to a future timestamp.

@@ -17,7 +17,7 @@ mod remove_expired;
 
 use engine::KvEngine;
 use types::{
-    ClusterVersion, Command, Feature, KeyRange, Outcome, RegionId, Term, WallTime,
+    Command, KeyRange, Outcome, RegionId, Term, WallTime,
     txn::{Timestamp, TxnCommand},
 };
 
@@ -38,8 +38,8 @@ pub struct Scope<'a> {
     pub term: Term,
     /// The time that the region clock and the wall time in the command's entry make.
     pub time: RegionTime,
-    /// The version in the command's entry. A handler whose rule differs between versions asks this one, never the store's.
-    pub version: ClusterVersion,
+    /// The rules of the version in the command's entry.
+    pub rules: crate::EntryRules,
     /// The least commit timestamp that the region may choose in the command's entry. Zero: it may choose none.
     pub min_commit_ts: Timestamp,
     /// The keys that an open restore refuses to the command's sender.
@@ -49,17 +49,13 @@ pub struct Scope<'a> {
 impl Scope<'_> {
     /// Returns the time from which the lives of new values and sessions count.
     pub(crate) fn now(&self) -> WallTime {
-        if self.version.has(Feature::PresentTime) { self.time.present } else { self.time.clock }
+        if self.rules.uses_present_time { self.time.present } else { self.time.clock }
     }
 
     /// Returns the expiry of a value that gets `ttl_seconds` now, or `None` if that is zero. A sum beyond the largest
     /// time becomes the largest time.
     fn expiry_after(&self, ttl_seconds: u64) -> Option<Expiry> {
-        let kind = if self.version.has(Feature::PresentTime) {
-            Expiry::ByPresentTime
-        } else {
-            Expiry::ByRegionClock
-        };
+        let kind = if self.rules.uses_present_time { Expiry::ByPresentTime } else { Expiry::ByRegionClock };
         let end = WallTime(self.now().0.saturating_add(ttl_seconds.saturating_mul(1_000)));
         (ttl_seconds != 0).then_some(kind(end))
     }

@@ -1,7 +1,7 @@
 //! The command that removes the expired values of a range. Every peer finds the same ones, for only times from the log decide.
 
 use engine::KvEngine;
-use types::{Feature, KeyRange, Outcome, WallTime};
+use types::{KeyRange, Outcome, WallTime};
 
 use super::{Bounds, Handler, Invalid, Scope};
 use crate::{
@@ -35,7 +35,7 @@ impl<'a> Handler<'a> for RemoveExpired<'a> {
         let mut found = round.find_keys(engine, &start_key, &end_key, has_expired)?;
         // Peers cut their rounds differently, and their journals must be equal.
         found.sort_unstable();
-        let feeds = round.feeds.clone().filter(|_| scope.version.has(Feature::ExpiryChanges));
+        let feeds = round.feeds.clone().filter(|_| scope.rules.journals_expiries);
         for key in found {
             let watched =
                 keys::parse_user(&key).filter(|key| feeds.as_ref().is_some_and(|it| it.has_key(key)));

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use bytes::Bytes;
 use engine::{KvEngine, KvOp};
 use types::{
-    Command, Feature, Index, KeyRange, Region,
+    Command, Index, KeyRange, Region,
     feed::{Change, Edit, Feeds, Position},
     txn::{Timestamp, TxnCommand},
 };
@@ -38,7 +38,7 @@ impl Capture {
     /// Returns whether a command was proposed before its leader knew of a feed. It must be refused.
     #[must_use]
     pub fn lacks_timestamp(&self, command: &Command, scope: &Scope<'_>) -> bool {
-        if matches!(command, Command::RemoveExpired { .. }) && !scope.version.has(Feature::ExpiryChanges) {
+        if matches!(command, Command::RemoveExpired { .. }) && !scope.rules.journals_expiries {
             return false;
         }
         scope.min_commit_ts.is_zero() && needs_timestamp(command, &self.feeds)

@@ -38,9 +38,7 @@ use std::{collections::BTreeMap, ops::ControlFlow};
 
 use bytes::Bytes;
 use engine::{KvBatch, KvEngine};
-use types::{
-    Command, Feature, KeyRange, Outcome, RegionId, SessionRefusal, SessionStamp, WallTime, txn::TxnOutcome,
-};
+use types::{Command, KeyRange, Outcome, RegionId, SessionRefusal, SessionStamp, WallTime, txn::TxnOutcome};
 
 use self::window::Window;
 use crate::{
@@ -191,7 +189,7 @@ impl Sessions {
         scope: &Scope<'_>,
     ) -> std::result::Result<(), SessionRefusal> {
         let is_new = stamp.client_id > self.forgotten_id;
-        let is_plausible = scope.version.has(Feature::CheckedClientIds)
+        let is_plausible = scope.rules.has_checked_client_ids
             || stamp.began().0 <= scope.time.clock.0.saturating_add(SESSION_AHEAD_MAX_MS);
         if is_new && is_plausible { Ok(()) } else { Err(SessionRefusal::Expired) }
     }

@@ -35,7 +35,7 @@ fn scope(clock: u64) -> Scope<'static> {
         range: &RANGE,
         term: Term(1),
         time: crate::RegionTime::new(WallTime(clock), WallTime(clock)),
-        version: types::ClusterVersion::LATEST,
+        rules: crate::EntryRules::of(types::ClusterVersion::LATEST),
     }
 }
 

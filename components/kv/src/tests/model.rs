@@ -46,7 +46,7 @@ fn run(seed: u64) {
             range: &range,
             term: Term(1),
             time: RegionTime::new(WallTime(clock), WallTime(clock)),
-            version: types::ClusterVersion::LATEST,
+            rules: crate::EntryRules::of(types::ClusterVersion::LATEST),
         };
         for _ in 0..random.below(6) {
             let mut command = any_command(&mut random);

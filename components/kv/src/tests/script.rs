@@ -142,7 +142,7 @@ impl Machine {
             range: &self.range,
             term: self.term,
             time: RegionTime::new(self.clock, self.wall),
-            version: self.version,
+            rules: crate::EntryRules::of(self.version),
         };
         self.clock = scope.time.clock;
         let (count, engine) = (self.round.batch().len(), self.engine.as_ref());

@@ -33,7 +33,7 @@ impl Region {
             range: &KeyRange::ALL,
             term: Term(1),
             time,
-            version: ClusterVersion(self.version),
+            rules: crate::EntryRules::of(ClusterVersion(self.version)),
             min_commit_ts: Timestamp(1),
         };
         for line in lines {

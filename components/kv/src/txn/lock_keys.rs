@@ -3,12 +3,9 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use types::{
-    ClusterVersion, Feature,
-    txn::{
-        Assertion, Conflict, ConflictReason, KeyError, Lock, LockKeys, LockKind, Locking, Mutation,
-        Timestamp, TxnCommand, TxnOutcome, Unlock,
-    },
+use types::txn::{
+    Assertion, Conflict, ConflictReason, KeyError, Lock, LockKeys, LockKind, Locking, Mutation, Timestamp,
+    TxnCommand, TxnOutcome, Unlock,
 };
 
 use super::{
@@ -16,7 +13,7 @@ use super::{
     rows::{Ending, Rows},
 };
 use crate::{
-    Result,
+    EntryRules, Result,
     limits::{MOVED_BYTES_MAX, OUTCOME_BYTES_MAX},
 };
 
@@ -28,7 +25,7 @@ struct Planned {
     value: Option<Value>,
 }
 
-pub(super) fn lock(request: &LockKeys, version: ClusterVersion, rows: &mut Rows<'_>) -> Result<TxnOutcome> {
+pub(super) fn lock(request: &LockKeys, rules: EntryRules, rows: &mut Rows<'_>) -> Result<TxnOutcome> {
     let (mut locks, mut values, mut value_bytes) = (BTreeMap::new(), Vec::new(), 0);
     let (mut passed_ts, mut lock_bytes) = (Timestamp::ZERO, 0);
     let outcome = |result, conflict_ts| {
@@ -40,7 +37,7 @@ pub(super) fn lock(request: &LockKeys, version: ClusterVersion, rows: &mut Rows<
         })
     };
     for mutation in &request.mutations {
-        let Planned { lock, is_changed, value } = match plan(request, mutation, version, rows)? {
+        let Planned { lock, is_changed, value } = match plan(request, mutation, rules, rows)? {
             Ok(planned) => planned,
             Err(error) => return Ok(outcome(Err(error), Timestamp::ZERO)),
         };
@@ -97,7 +94,7 @@ pub(super) fn unlock(request: &Unlock, rows: &mut Rows<'_>) -> Result<TxnOutcome
 fn plan(
     request: &LockKeys,
     mutation: &Mutation,
-    version: ClusterVersion,
+    rules: EntryRules,
     rows: &mut Rows<'_>,
 ) -> Result<std::result::Result<Planned, KeyError>> {
     let (key, start_ts) = (&mutation.key, request.start_ts);
@@ -119,8 +116,7 @@ fn plan(
         } else {
             request.skips_absent
         };
-        if !request.is_forced || ending.is_some() || (stays_unlocked && version.has(Feature::ForcedConflicts))
-        {
+        if !request.is_forced || ending.is_some() || (stays_unlocked && rules.reports_forced_conflicts) {
             return Ok(Err(KeyError::Conflict(Box::new(Conflict {
                 key: key.clone(),
                 primary: request.primary.clone(),

@@ -17,7 +17,7 @@ mod status;
 
 use engine::KvEngine;
 use types::{
-    Feature, KeyRange, Outcome,
+    KeyRange, Outcome,
     txn::{Timestamp, TxnCommand, TxnOutcome},
 };
 
@@ -98,7 +98,7 @@ impl<'a> Handler<'a> for Step<'a> {
             TxnCommand::Commit(request) => finish::commit(request, &mut rows)?,
             TxnCommand::Rollback(request) => finish::rollback(request, &mut rows)?,
             TxnCommand::Resolve(request) => finish::resolve(request, &mut rows)?,
-            TxnCommand::LockKeys(request) => lock_keys::lock(request, scope.version, &mut rows)?,
+            TxnCommand::LockKeys(request) => lock_keys::lock(request, scope.rules, &mut rows)?,
             TxnCommand::Unlock(request) => lock_keys::unlock(request, &mut rows)?,
             TxnCommand::Heartbeat(request) => status::heartbeat(request, &mut rows)?,
             TxnCommand::CheckStatus(request) => status::check(request, &mut rows)?,
@@ -120,7 +120,7 @@ impl<'a> Handler<'a> for Step<'a> {
 /// Removes the rows of a range. The status records stay until they are due: without that of a rollback, a late prewrite would let its
 /// transaction commit a part of its keys.
 fn delete_range(range: &KeyRange, scope: &Scope<'_>, round: &mut Round) {
-    let keeps_records = scope.version.has(Feature::SettledDeletions);
+    let keeps_records = scope.rules.keeps_status_records;
     for kind in TxnRow::ALL.into_iter().filter(|kind| !(keeps_records && *kind == TxnRow::Mark)) {
         let rows = kind.range(range);
         round.batch_mut().delete_range(&[&rows.start_key], &[&rows.end_key]);

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use engine::{KvBatch, KvEngine};
 use types::{
-    Feature, KeyRange, RegionId,
+    KeyRange, RegionId,
     txn::{LockKind, Timestamp},
 };
 
@@ -28,7 +28,7 @@ pub(super) struct Rows<'a> {
     region_id: RegionId,
     engine: &'a dyn KvEngine,
     round: &'a mut Round,
-    /// True if the entry has [`Feature::LockHeads`].
+    /// True if the entry has [`crate::EntryRules::has_lock_heads`].
     pub(super) has_heads: bool,
     /// The new value of each engine key, in two parts. A key that the command repeats takes its memory once.
     changes: BTreeMap<Vec<u8>, Option<(Vec<u8>, Bytes)>>,
@@ -56,7 +56,7 @@ pub fn find_holder(engine: &dyn KvEngine, key: &[u8]) -> Option<Timestamp> {
 
 impl<'a> Rows<'a> {
     pub(super) fn new(scope: &Scope<'_>, engine: &'a dyn KvEngine, round: &'a mut Round) -> Rows<'a> {
-        let (region_id, has_heads) = (scope.region_id, scope.version.has(Feature::LockHeads));
+        let (region_id, has_heads) = (scope.region_id, scope.rules.has_lock_heads);
         Rows {
             region_id,
             engine,

@@ -14,8 +14,8 @@ use kv::{
     session::ForgottenReset,
 };
 use types::{
-    ClusterVersion, Command, Digest, DigestCommand, Entry, EntryKind, Feature, Index, Instant, LogPosition,
-    Outcome, Region, RegionId, RegionSize, Request, Token, WallTime,
+    Command, Digest, DigestCommand, Entry, EntryKind, Index, Instant, LogPosition, Outcome, Region, RegionId,
+    RegionSize, Request, Token, WallTime,
 };
 
 use super::{
@@ -222,14 +222,13 @@ impl Applier {
         let term = entry.term;
         let command = codec::decode_command(entry.payload)
             .map_err(|error| ApplyError::Corrupt(format!("entry {}: {error}", entry.index)))?;
+        let rules = kv::EntryRules::of(command.version);
         if self.state.region_clock == WallTime(0) {
-            self.on_first_command(command.version);
+            self.on_first_command(rules);
         }
         let time = RegionTime::new(self.state.region_clock, command.wall);
         self.state.region_clock = time.clock;
-        if let Some((wrong_id, new_id)) =
-            command.forgotten_reset.filter(|_| command.version.has(Feature::CheckedClientIds))
-        {
+        if let Some((wrong_id, new_id)) = command.forgotten_reset.filter(|_| rules.has_checked_client_ids) {
             OpenSessions::of(self.region.id, &mut self.sessions, engine, &mut effects.sessions)?
                 .reset_forgotten(ForgottenReset { wrong_id, new_id }, round);
         }
@@ -259,7 +258,7 @@ impl Applier {
                 range: &region.range,
                 term,
                 time,
-                version: command.version,
+                rules,
                 min_commit_ts: command.min_commit_ts,
             };
             let result = if capture.as_ref().is_some_and(|it| it.lacks_timestamp(&request.command, &scope)) {
@@ -316,11 +315,11 @@ impl Applier {
         self.to_answer(result, engine, round)
     }
 
-    fn on_first_command(&mut self, version: ClusterVersion) {
-        if self.state.size == SizeEstimate::EMPTY && version.has(Feature::RemoveExpired) {
+    fn on_first_command(&mut self, rules: kv::EntryRules) {
+        if self.state.size == SizeEstimate::EMPTY && rules.counts_expiring {
             self.state.size.expiring = Expiring::NEVER;
         }
-        if version.has(Feature::Scrub) {
+        if rules.begins_own_rows {
             self.state.own_since = Digest::ALWAYS;
         }
     }
