@@ -143,17 +143,11 @@ tikv: needs-tikv build        ## `sheaf bench` against TiKV
 ext4: needs-ext4 build        ## a store fills real file systems of 500 MiB to 4 GiB
 	SHEAF_BIN=$(SHEAF) $(PROCESSES) --show-output disks::full::
 
-# The last release of each format.
-RELEASE_1 := 6edfa72
-RELEASE_2 := deeb81f4
-RELEASE_3 := 69cde7af
-RELEASE_4 := 78068525
+LAST_RELEASE := 78068525
 
-upgrade: needs-upgrade upgrade-from-1 upgrade-from-2 upgrade-from-3 upgrade-from-4 ## rolling upgrades from the binaries of earlier releases, which it builds once
-
-upgrade-from-%: build
-	scripts/released.sh $(RELEASE_$*) $(TARGET)/released
-	SHEAF_BIN=$(SHEAF) OLD_SHEAF=$(abspath $(TARGET))/released/sheaf-$(RELEASE_$*) OLD_VERSION=$* $(PROCESSES) upgrades::rolling::
+upgrade: needs-upgrade build  ## upgrades and migrations beside the binary of the last release, which it builds once
+	scripts/released.sh $(LAST_RELEASE) $(TARGET)/released
+	SHEAF_BIN=$(SHEAF) OLD_SHEAF=$(abspath $(TARGET))/released/sheaf-$(LAST_RELEASE) $(PROCESSES) upgrades::rolling::
 
 FIRST_SEED := $(shell date +%s)000
 

@@ -30,7 +30,7 @@ const NOT_OWNER: Mode = Mode::RWXG.union(Mode::RWXO);
 /// A data directory that this process uses.
 pub(crate) struct DataDir {
     path: PathBuf,
-    /// The format in the marker. A new directory has the first one, so that an older binary can take it over.
+    /// The format in the marker. A new directory has the lowest one that runs, so that the last release can take it over.
     format: Mutex<ClusterVersion>,
     /// Held while the marker is written.
     writing: Mutex<()>,
@@ -87,7 +87,7 @@ impl DataDir {
             Err(TryLockError::Error(error)) => return Err(failed(&error)),
         }
         if is_new {
-            write_marker(path, ClusterVersion::OLDEST_STORED).map_err(|error| failed(&error))?;
+            write_marker(path, ClusterVersion::OLDEST_RUNNING).map_err(|error| failed(&error))?;
         }
         Ok(DataDir {
             path: path.to_owned(),
@@ -262,7 +262,7 @@ mod tests {
     fn the_format_rises_and_never_falls() {
         let folder = tempfile::tempdir().expect("a folder");
         let first = DataDir::open(folder.path()).expect("it is empty");
-        assert_eq!(first.format(), ClusterVersion::OLDEST_STORED);
+        assert_eq!(first.format(), ClusterVersion::OLDEST_RUNNING);
         first.raise_format(ClusterVersion::LATEST).expect("the disk works");
         first.raise_format(ClusterVersion::OLDEST_STORED).expect("there is nothing to do");
         drop(first);

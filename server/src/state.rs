@@ -313,7 +313,7 @@ impl State {
             status_address: self.address.clone(),
             version: VERSION.to_owned(),
             commit: self.commit.to_owned(),
-            cluster_version_min: ClusterVersion::OLDEST_STORED,
+            cluster_version_min: ClusterVersion::OLDEST_RUNNING,
             cluster_version_max: ClusterVersion::LATEST,
             data_format: self.data_dir.format(),
             labels: self.settings.labels.clone(),
@@ -372,7 +372,7 @@ impl State {
         Hello {
             lost_store_ids: lost_stores.map(|id| id.0).collect(),
             binary_version: VERSION.to_owned(),
-            cluster_version_min: ClusterVersion::OLDEST_STORED.0,
+            cluster_version_min: ClusterVersion::OLDEST_RUNNING.0,
             cluster_version_max: ClusterVersion::LATEST.0,
             cluster_version: self.running().map_or(0, |running| running.store.cluster_version().0),
             cluster_id: ident.map_or(0, |ident| ident.cluster_id.0),

@@ -219,7 +219,8 @@ impl Golden {
         (0..STORES.len()).map(count).collect()
     }
 
-    fn extract(name: &str, cluster: &Cluster) -> Result<Golden> {
+    /// Puts the directories of an archive in the place of those of a prepared cluster.
+    pub fn extract(name: &str, cluster: &Cluster) -> Result<Golden> {
         run(Command::new("tar")
             .args(["--no-same-owner", "-xzf"])
             .arg(archive(name))

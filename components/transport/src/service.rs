@@ -269,9 +269,9 @@ fn check(shared: &Shared, open: &LaneOpen) -> Result<(), (&'static str, String)>
     if open.from_store_id == own.store_id.0 || open.from_store_id == 0 {
         return Err(("other_store", format!("store {} cannot open a lane to this one", open.from_store_id)));
     }
-    if !ClusterVersion(open.cluster_version).is_known() {
-        let (first, latest, other) =
-            (ClusterVersion::OLDEST_STORED, ClusterVersion::LATEST, open.cluster_version);
+    let (first, latest, other) =
+        (ClusterVersion::OLDEST_RUNNING, ClusterVersion::LATEST, ClusterVersion(open.cluster_version));
+    if !(first..=latest).contains(&other) {
         let text = format!("this store accepts messages of version {first} to {latest}, not {other}");
         return Err(("other_version", text));
     }

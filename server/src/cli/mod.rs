@@ -174,7 +174,8 @@ fn escaped(mut error: clap::Error) -> clap::Error {
 }
 
 fn print_version(output: &ctl::Output, commit: Option<&str>) -> Result<Code> {
-    let (first, latest) = (ClusterVersion::OLDEST_STORED.0, ClusterVersion::LATEST.0);
+    let (first, latest) = (ClusterVersion::OLDEST_RUNNING.0, ClusterVersion::LATEST.0);
+    let stored = ClusterVersion::OLDEST_STORED;
     let data = json!({
         "version": VERSION,
         "commit": commit,
@@ -183,8 +184,9 @@ fn print_version(output: &ctl::Output, commit: Option<&str>) -> Result<Code> {
         "cluster_version_min": first,
     });
     let commit = commit.unwrap_or("unknown: `make build` in a git clone records it");
-    let text =
-        format!("sheaf {VERSION}\ncommit {commit}\ndata formats and cluster versions {first} to {latest}");
+    let text = format!(
+        "sheaf {VERSION}\ncommit {commit}\ndata formats {stored} to {latest}, cluster versions {first} to {latest}"
+    );
     output.print("sheaf.version/v1", &data, &text)
 }
 

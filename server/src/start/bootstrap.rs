@@ -25,7 +25,10 @@ use tonic::{Request, Status};
 use transport::HelloError;
 use types::{ClusterId, ClusterVersion, Incarnation, KeyMode, StoreId, StoreRecord};
 
-use super::open::{Engines, blocking};
+use super::{
+    migrate::refuse_old,
+    open::{Engines, blocking},
+};
 use crate::{
     access::Access,
     failure::{Code, Failure, Result},
@@ -127,7 +130,7 @@ impl Newcomer {
     /// Asks the other stores for a cluster, and does what follows from their answers. Returns whether this store has an identity
     /// now.
     async fn look(&self, pending: &mut Option<Pending>) -> Result<bool> {
-        let greetings = self.greet_all().await;
+        let greetings = self.greet_all().await?;
         let key_mode = pending.as_ref().map(|pending| pending.request.key_mode);
         let is_dry_run = pending.as_ref().is_some_and(|pending| pending.request.is_dry_run);
         let mut event = match key_mode {
@@ -179,9 +182,12 @@ impl Newcomer {
         }
     }
 
-    async fn greet_all(&self) -> Greetings {
-        let hellos = self.hello_all().await.into_iter();
-        hellos.map(|(address, answer)| (address.to_owned(), greeting_of(answer))).collect()
+    async fn greet_all(&self) -> Result<Greetings> {
+        let hellos = self.hello_all().await.into_iter().map(|(address, answer)| {
+            answer.iter().try_for_each(|hello| refuse_old(address, hello))?;
+            Ok((address.to_owned(), greeting_of(answer)))
+        });
+        hellos.collect()
     }
 
     /// Logs which stores do not answer, and why.

@@ -8,11 +8,13 @@
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use engine::StoreIdent;
-use futures::future::join_all;
 use proto::raft::{Hello, StoreAddress};
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
-use super::open::{Engines, blocking};
+use super::{
+    greet::greet_all,
+    open::{Engines, blocking},
+};
 use crate::{
     book::STARTS_MAX,
     failure::{Code, Failure, OLDER_COPY, Result},
@@ -80,7 +82,7 @@ pub(super) async fn watch(state: &State) -> Failure {
 
 /// Returns this store's entry in the address book of each store of its cluster that answers at one of these addresses.
 async fn entries_of(state: &State, own: StoreIdent, addresses: BTreeSet<String>) -> Vec<StoreAddress> {
-    let answers = greet_all(state, addresses)
+    let answers = greet_all(state, addresses, ANSWER_TIMEOUT)
         .await
         .into_iter()
         .filter(|(_, answer)| answer.cluster_id == own.cluster_id.0);
@@ -96,7 +98,7 @@ fn known_elsewhere(entries: &[StoreAddress], other_count: usize) -> Option<Strin
 }
 
 async fn find_twin(state: &State, own: StoreIdent, places: BTreeSet<String>) -> Option<Failure> {
-    let answers = greet_all(state, places).await.into_iter();
+    let answers = greet_all(state, places, ANSWER_TIMEOUT).await.into_iter();
     let mut twins = answers
         .filter(|(_, answer)| (answer.cluster_id, answer.store_id) == (own.cluster_id.0, own.store_id.0));
     twins.next().map(|(other, _)| {
@@ -107,14 +109,4 @@ async fn find_twin(state: &State, own: StoreIdent, places: BTreeSet<String>) -> 
         Failure::new(Code::Refused, text)
             .hint("let one of the two run; a further store needs a data directory of its own, not a copy")
     })
-}
-
-/// Returns the answers from these addresses. This process does not ask itself.
-async fn greet_all(state: &State, addresses: BTreeSet<String>) -> Vec<(String, Hello)> {
-    let others = addresses.into_iter().filter(|address| !address.is_empty() && *address != state.address);
-    let answers = others.map(|address| async move {
-        let answer = timeout(ANSWER_TIMEOUT, state.greet(&address)).await;
-        Some((address, answer.ok()?.ok()?))
-    });
-    join_all(answers).await.into_iter().flatten().collect()
 }

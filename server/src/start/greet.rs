@@ -3,7 +3,7 @@
 //!
 //! [`placement::core::contact`] decides to which addresses hellos go, which addresses are wrong, and whether this store is where it belongs.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use engine::StoreIdent;
 use futures::future::join_all;
@@ -72,6 +72,20 @@ async fn visit(state: &State, own: StoreIdent, address: &str) -> Result<Hello, H
         }
     }
     Ok(answer)
+}
+
+/// Returns the answers from these addresses. This process does not ask itself.
+pub(super) async fn greet_all(
+    state: &State,
+    addresses: BTreeSet<String>,
+    wait: Duration,
+) -> Vec<(String, Hello)> {
+    let others = addresses.into_iter().filter(|address| !address.is_empty() && *address != state.address);
+    let answers = others.map(|address| async move {
+        let answer = timeout(wait, state.greet(&address)).await;
+        Some((address, answer.ok()?.ok()?))
+    });
+    join_all(answers).await.into_iter().flatten().collect()
 }
 
 async fn request_hello(state: &State, address: &str) -> Result<Hello, HelloError> {

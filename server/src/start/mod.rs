@@ -5,6 +5,7 @@ mod duplicate;
 mod events;
 mod files;
 mod greet;
+mod migrate;
 mod open;
 mod open_files;
 mod salvage;

@@ -15,7 +15,7 @@ use tokio::{runtime::Handle, sync::watch, task::spawn_blocking};
 use transport::{GrpcTransport, Identity, Membership};
 use types::ClusterSettings;
 
-use super::{events::Events, fatal, files::Files, open_files, salvage};
+use super::{events::Events, fatal, files::Files, migrate, open_files, salvage};
 use crate::{
     book::AddressBook,
     config::EngineSettings,
@@ -45,8 +45,8 @@ pub(super) struct Threads {
     pub(super) pool: Pool,
 }
 
-/// Opens both engines, and reads the table of roles.
-pub(super) async fn engines(state: &State) -> Result<(Engines, Files)> {
+/// Opens both engines, migrates an old directory, and reads the table of roles.
+pub(super) async fn engines(state: &Arc<State>) -> Result<(Engines, Files)> {
     let data_dir = &state.data_dir;
     let options =
         options(&state.settings.engines).fit_to(machine::disk_space(data_dir.path()).capacity_bytes);
@@ -58,23 +58,25 @@ pub(super) async fn engines(state: &State) -> Result<(Engines, Files)> {
             .because(error)
             .hint(open_files::hint_for(&error.to_string()))
     };
-    let (log, kv) = blocking(move || {
+    let log_options = options.clone();
+    let log = blocking(move || {
         // An operator deletes the note to do without the store's last writes.
         let is_loss_accepted = !RocksLog::has_note(&log_path);
-        let log = RocksLog::open(&log_path, &options).and_then(|log| {
-            if is_loss_accepted {
-                store::accept_lost_writes(&log)?;
-            }
-            Ok(log)
-        });
-        log.iter().for_each(|log| salvage::run(log, &kv_path, &options));
-        let kv = RocksKv::open(&kv_path, &options);
-        (log, kv)
-    })
-    .await?;
-    let log = log.map_err(|error| failed("log", &error))?;
-    state.access.set_settings(LocalRows::read(&log).map_err(|error| failed("log", &error))?.settings);
-    let kv = kv.map_err(|error| failed("data", &error))?;
+        let log = RocksLog::open(&log_path, &log_options)?;
+        if is_loss_accepted {
+            store::accept_lost_writes(&log)?;
+        }
+        Ok(Arc::new(log))
+    });
+    let log = log.await?.map_err(|error| failed("log", &error))?;
+    state.access.set_settings(LocalRows::read(&*log).map_err(|error| failed("log", &error))?.settings);
+    migrate::run(state, Arc::clone(&log) as _).await?;
+    let salvage_log = Arc::clone(&log);
+    let kv = blocking(move || {
+        salvage::run(&*salvage_log, &kv_path, &options);
+        RocksKv::open(&kv_path, &options)
+    });
+    let kv = kv.await?.map_err(|error| failed("data", &error))?;
     if !kv.is_new() && log.ident().map_err(|error| failed("log", &error))?.is_none() {
         let text = format!(
             "{} has data, and {} belongs to no store",
@@ -83,7 +85,7 @@ pub(super) async fn engines(state: &State) -> Result<(Engines, Files)> {
         );
         return Err(Failure::new(Code::Failed, text).hint(KEEP_DATA));
     }
-    let files = Files { log: Arc::new(log), kv: Arc::new(kv) };
+    let files = Files { log, kv: Arc::new(kv) };
     Ok((Engines { log: Arc::clone(&files.log) as _, kv: Arc::clone(&files.kv) as _, flush_bytes }, files))
 }
 

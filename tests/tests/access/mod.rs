@@ -19,6 +19,8 @@ use anyhow::{Result, ensure};
 use tests::{Cluster, Options, eventually};
 use tonic::transport::Channel;
 
+pub(crate) use self::squatters::squat;
+
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// The exit code of an answer that lacks a part.
 const PARTIAL: i32 = 6;

@@ -36,7 +36,7 @@ use super::{
 
 /// A listener that tells each store which opens a lane that the cluster has removed it.
 #[derive(Default)]
-struct Squatter {
+pub(crate) struct Squatter {
     hello: Hello,
     visit_count: AtomicUsize,
     lane_count: AtomicUsize,
@@ -59,7 +59,11 @@ impl StoreTransport for Squatter {
 }
 
 /// Listens at the third store's address with the certificate of `name`, if there is one, until the task is shut down.
-async fn squat(cluster: &Cluster, name: &str, hello: Hello) -> Result<(Arc<Squatter>, JoinSet<()>)> {
+pub(crate) async fn squat(
+    cluster: &Cluster,
+    name: &str,
+    hello: Hello,
+) -> Result<(Arc<Squatter>, JoinSet<()>)> {
     let tls = cluster.certs(name).exists().then(|| acceptor(cluster, name)).transpose()?;
     // A process that another test starts holds a copy of the last listener until its program runs.
     let mut listener = None;

@@ -222,7 +222,7 @@ async fn a_store_takes_the_lanes_of_every_version_that_it_knows() -> Result<()> 
         let refusal = opened.err().map(|error| error.to_string());
         let is_known = (own.cluster_version_min..=own.cluster_version_max).contains(&cluster_version);
         assert_eq!(refusal.is_none(), is_known, "{cluster_version}: {refusal:?}");
-        let words = format!("accepts messages of version 1 to {}", types::ClusterVersion::LATEST);
+        let words = format!("accepts messages of version 4 to {}", types::ClusterVersion::LATEST);
         assert!(refusal.is_none_or(|text| text.contains(&words)));
     }
     Ok(())

@@ -104,7 +104,7 @@ pub(super) async fn await_log(cluster: &Cluster, at: usize, words: &str) -> Resu
     .await
 }
 
-pub(super) async fn await_soundness(cluster: &Cluster) -> Result<()> {
+pub(crate) async fn await_soundness(cluster: &Cluster) -> Result<()> {
     eventually("three equal copies", TIMEOUT, async || {
         for region in cluster.regions().await?.into_iter().filter_map(|view| view.region) {
             let said = cluster.sheaf(&format!("region verify {}", region.id), 0).await?.output;

@@ -12,6 +12,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+pub(crate) use self::damage::await_soundness;
+
 const TIMEOUT: Duration = Duration::from_secs(120);
 
 pub(crate) fn key(number: u64) -> Bytes {

@@ -9,6 +9,7 @@ use tokio::time::timeout;
 use types::ClusterVersion;
 
 use super::{TIMEOUT, finalize_with_kills};
+use crate::disks::await_soundness;
 
 /// The seconds by which an expiry may differ from the record. Neither the writer nor this test reads the clock of the store.
 const EXPIRY_ERROR_MAX: u64 = 30;
@@ -39,11 +40,9 @@ async fn the_raw_keys_of_format_4_open_whole_and_their_backups_are_restored() ->
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn format_4_applies_the_rest_of_its_logs_and_its_watches_resume() -> Result<()> {
+async fn the_watches_of_format_4_resume() -> Result<()> {
     for keys in [KeyMode::Raw, KeyMode::Txn, KeyMode::Keyspaces] {
         let name = Golden::name(ClusterVersion(4), keys);
-        let counts = Golden::unapplied_counts(&name)?;
-        ensure!(counts.iter().all(|count| *count > 0), "{name} has {counts:?} unapplied entries");
         // At the present time the stores would trim the journals.
         let (golden, machines) = Golden::unpack_in_its_time(&name)?;
         machines.cluster.whole(3).await?;
@@ -54,13 +53,17 @@ async fn format_4_applies_the_rest_of_its_logs_and_its_watches_resume() -> Resul
     Ok(())
 }
 
+/// Without such entries, the tests above would not show that old entries are applied by their own rules.
 #[test]
-fn each_format_that_a_later_one_follows_has_an_archive_for_each_form_of_keys() {
-    for format in (2..ClusterVersion::LATEST.0).map(ClusterVersion) {
-        for name in [KeyMode::Raw, KeyMode::Txn, KeyMode::Keyspaces].map(|keys| Golden::name(format, keys)) {
-            assert!(Golden::exists(&name), "tests/golden lacks {name}");
-        }
+fn each_released_format_has_archives_with_entries_that_a_start_must_apply() -> Result<()> {
+    let forms =
+        |format| [KeyMode::Raw, KeyMode::Txn, KeyMode::Keyspaces].map(|keys| Golden::name(format, keys));
+    let later = (2..ClusterVersion::LATEST.0).map(ClusterVersion).flat_map(forms);
+    for name in ["7a8f4d8", "6edfa72"].map(str::to_owned).into_iter().chain(later) {
+        let counts = Golden::unapplied_counts(&name)?;
+        ensure!(counts.iter().any(|count| *count > 0), "{name} has {counts:?} unapplied entries");
     }
+    Ok(())
 }
 
 /// Returns the repositories of a golden cluster, as arguments of a command.
@@ -88,6 +91,7 @@ async fn open_and_use(name: &str) -> Result<()> {
         ensure!(Golden::swap(&cluster, client_id).await?, "a repeated swap gets its first answer");
     }
 
+    await_soundness(&cluster).await?;
     for repository in repositories(&cluster, &golden) {
         compare_keys(&restored(&repository, KeyMode::Raw).await?, &golden).await?;
     }
@@ -111,7 +115,7 @@ async fn open_and_use(name: &str) -> Result<()> {
     compare_keys(&cluster, &golden).await
 }
 
-async fn compare_keys(cluster: &Cluster, golden: &Golden) -> Result<()> {
+pub(super) async fn compare_keys(cluster: &Cluster, golden: &Golden) -> Result<()> {
     let client = cluster.client().await?;
     let found = client.scan(KeyRange::ALL, u32::MAX).await?;
     ensure!(found.len() == golden.pairs.len(), "{} keys, not {}", found.len(), golden.pairs.len());

@@ -10,7 +10,7 @@ use super::{
     TIMEOUT, finalize_with_kills,
     golden::{compare_outputs, repositories, restored},
 };
-use crate::transactions::step;
+use crate::{disks::await_soundness, transactions::step};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_transactions_of_format_2_open_whole_and_their_backup_is_restored() -> Result<()> {
@@ -59,6 +59,7 @@ async fn open_and_use(name: &str) -> Result<()> {
     cluster.sheaf("backup abandon --yes", 0).await?;
     compare_outputs(cluster, &golden).await?;
     compare_versions(cluster, &golden).await?;
+    await_soundness(cluster).await?;
 
     finalize_with_kills(cluster).await?;
     let client = cluster.client().await?;

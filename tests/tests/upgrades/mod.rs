@@ -2,6 +2,7 @@
 
 mod golden;
 mod golden_transactions;
+mod migration;
 mod rolling;
 
 use std::{fs, time::Duration};

@@ -1,22 +1,24 @@
-//! Clusters in which the real binary of a release runs beside the one under test. `make upgrade` builds it.
+//! Clusters in which the real binary of the last release runs beside the one under test. `make upgrade` builds it.
 
 use std::{env, path::PathBuf, process::Command};
 
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
-use tests::{Cluster, Load, Options, binary, eventually};
+use tests::{Cluster, Golden, Load, Options, binary, eventually};
+use types::ClusterVersion;
 
-use super::{LATEST, REFUSED, TIMEOUT, finalize_with_kills, format_of, hold_format, status_says};
-use crate::bench::Bench;
+use super::{
+    LATEST, REFUSED, TIMEOUT, finalize_with_kills, format_of, golden::compare_keys, hold_format, status_says,
+};
+use crate::{bench::Bench, disks::await_soundness};
 
 const KEYS: u64 = 24;
 
+/// The highest version that the last release knows.
+const OLD: u32 = ClusterVersion::OLDEST_RUNNING.0;
+
 fn old() -> Result<PathBuf> {
     Ok(env::var_os("OLD_SHEAF").context("run `make upgrade`")?.into())
-}
-
-fn old_version() -> Result<u32> {
-    Ok(env::var("OLD_VERSION").context("run `make upgrade`")?.parse()?)
 }
 
 /// Starts a cluster of the old binary, and a load over several regions.
@@ -39,7 +41,7 @@ async fn replace(cluster: &mut Cluster, load: &Load, at: usize, binary: PathBuf)
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_cluster_is_upgraded_rolled_back_upgraded_and_finalized_under_load() -> Result<()> {
     let (mut cluster, load) = old_cluster().await?;
-    let (old_version, bench) = (old_version()?, Bench::begin_verified(&cluster).await?);
+    let bench = Bench::begin_verified(&cluster).await?;
     status_says(
         &cluster,
         &[&format!("0 of 3 stores support version {LATEST}. You can roll back."), "Restart store 1"],
@@ -64,10 +66,8 @@ async fn a_cluster_is_upgraded_rolled_back_upgraded_and_finalized_under_load() -
     cluster.install(0, &old()?);
     cluster.spawn(0)?;
     ensure!(cluster.wait(0)?.code() == Some(REFUSED));
-    let known =
-        if old_version == 1 { "format 1".to_owned() } else { format!("the formats 1 to {old_version}") };
     let refusal = &format!(
-        "has format {LATEST}, and this binary knows {known}\nhint: use the version of sheaf that wrote it"
+        "has format {LATEST}, and this binary knows the formats 1 to {OLD}\nhint: use the version of sheaf that wrote it"
     );
     ensure!(cluster.log(0).contains(refusal), "{}", cluster.log(0));
     cluster.install(0, &binary()?);
@@ -96,11 +96,7 @@ async fn check_mixed(cluster: &Cluster) -> Result<()> {
         let version =
             Command::new(if is_old { old()? } else { binary()? }).args(["version", "-o", "json"]).output()?;
         let commit = serde_json::from_slice::<Value>(&version.stdout)?["commit"].take();
-        // Stores of version 1 report none.
-        ensure!(
-            store["commit"] == if is_old && old_version()? == 1 { Value::Null } else { commit },
-            "{store}"
-        );
+        ensure!(store["commit"] == commit, "{store}");
     }
     Ok(())
 }
@@ -125,11 +121,10 @@ async fn check_old_newcomer(cluster: &mut Cluster) -> Result<()> {
     cluster.resume(at).await
 }
 
-/// A store is rolled back after placement has taken the request. It leads, and rewrites the settings. Version 1 drops the target.
+/// A store is rolled back after placement has taken the request. It leads, and rewrites the settings.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_old_binary_that_leads_placement_only_ends_the_attempt() -> Result<()> {
     let (mut cluster, load) = old_cluster().await?;
-    let old_version = old_version()?;
     for at in 0..3 {
         replace(&mut cluster, &load, at, binary()?).await?;
     }
@@ -140,13 +135,9 @@ async fn an_old_binary_that_leads_placement_only_ends_the_attempt() -> Result<()
     cluster.transfer_leader(1, 2).await?;
     cluster.sheaf("setting set replace_after 1h --yes", 0).await?;
     cluster.transfer_leader(1, 0).await?;
-    status_says(
-        &cluster,
-        &[&format!("Cluster version {old_version}. 2 of 3 stores"), "you cannot roll back"],
-    )
-    .await?;
-    let target = if old_version == 1 { 0 } else { LATEST };
-    ensure!(cluster.status().await?.settings.is_some_and(|settings| settings.target_version == target));
+    status_says(&cluster, &[&format!("Cluster version {OLD}. 2 of 3 stores"), "you cannot roll back"])
+        .await?;
+    ensure!(cluster.status().await?.settings.is_some_and(|settings| settings.target_version == LATEST));
 
     check_old_newcomer(&mut cluster).await?;
     replace(&mut cluster, &load, 2, binary()?).await?;
@@ -158,7 +149,6 @@ async fn an_old_binary_that_leads_placement_only_ends_the_attempt() -> Result<()
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn initial_stores_of_which_one_is_old_begin_at_its_version() -> Result<()> {
-    let old_version = old_version()?;
     // The store whose address sorts first bootstraps the cluster.
     let mut addresses = (0..3).map(|_| tests::free_address()).collect::<Result<Vec<_>>>()?;
     addresses.sort();
@@ -166,12 +156,59 @@ async fn initial_stores_of_which_one_is_old_begin_at_its_version() -> Result<()>
     let cluster = Cluster::start(Options { binaries, addresses, ..Options::default() }).await?;
     status_says(
         &cluster,
-        &[&format!(
-            "Cluster version {old_version}. 2 of 3 stores support version {LATEST}. You can roll back."
-        )],
+        &[&format!("Cluster version {OLD}. 2 of 3 stores support version {LATEST}. You can roll back.")],
     )
     .await?;
-    ensure!((0..3).all(|at| format_of(&cluster, at).is_ok_and(|format| format == old_version)));
+    ensure!((0..3).all(|at| format_of(&cluster, at).is_ok_and(|format| format == OLD)));
     cluster.client().await?.put("key", "value").await?;
+    Ok(())
+}
+
+/// The last release runs the older formats at their own versions, as a cluster does that was never finalized.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_cluster_below_version_4_is_not_rolled_but_migrated_when_all_its_stores_have_stopped() -> Result<()>
+{
+    for (name, format, stops_midway) in
+        [("6edfa72", 1, false), ("format-2-raw", 2, false), ("format-3-raw", 3, true)]
+    {
+        let mut cluster = Cluster::prepare(Options { binaries: vec![old()?; 3], ..Options::default() })?;
+        let golden = Golden::extract(name, &cluster)?;
+        (0..3).try_for_each(|at| cluster.spawn(at))?;
+        cluster.whole(3).await?;
+        let load = Load::over(cluster.client().await?, 4, (0..8).map(|at| format!("load-{at}")).collect());
+
+        cluster.stop(0).await?;
+        cluster.install(0, &binary()?);
+        cluster.spawn(0)?;
+        ensure!(cluster.wait(0)?.code() == Some(REFUSED) && format_of(&cluster, 0)? == format);
+        ensure!(cluster.log(0).contains(&format!("runs at cluster version {format}")), "{}", cluster.log(0));
+        replace(&mut cluster, &load, 0, old()?).await?;
+
+        if stops_midway {
+            cluster.whole(3).await?;
+            hold_format(&cluster, 2, true)?;
+            let request = proto::placement::FinalizeUpgrade { version: OLD, author: String::new() };
+            cluster.operate(async |mut admin| admin.finalize_upgrade(request.clone()).await).await?;
+            eventually("the first marker to rise", TIMEOUT, async || {
+                ensure!(format_of(&cluster, 0)? == OLD);
+                Ok(())
+            })
+            .await?;
+        }
+        for at in 0..3 {
+            cluster.kill(at)?;
+            cluster.install(at, &binary()?);
+        }
+        if stops_midway {
+            hold_format(&cluster, 2, false)?;
+        }
+        (0..3).try_for_each(|at| cluster.spawn(at))?;
+        load.run_for(1_000).await?;
+        finalize_with_kills(&mut cluster).await?;
+        load.finish().await?;
+        await_soundness(&cluster).await?;
+        cluster.client().await?.delete_range(client::KeyRange::with_prefix(b"load-")).await?;
+        compare_keys(&cluster, &golden).await?;
+    }
     Ok(())
 }

@@ -4,12 +4,11 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use bytes::Bytes;
 use engine::{DiskAction, LogBatch, LogEngine};
-use types::{ClusterVersion, Entry, EntryKind, Feature};
+use types::{ClusterVersion, Entry, EntryKind};
 
-use super::codec::digest_of;
 use crate::disk::codec;
 
-/// The row in the log engine, with a number of 4 bytes. A store without it uses the first version.
+/// The row in the log engine, with a number of 4 bytes. Format 1 lacks it.
 const ROW: &[u8] = b"cluster-version";
 
 /// The active version of a running store. Only the upkeep worker changes it.
@@ -17,7 +16,7 @@ pub(crate) struct ActiveVersion(AtomicU32);
 
 impl ActiveVersion {
     pub(crate) fn load(log: &dyn LogEngine) -> engine::Result<ActiveVersion> {
-        Ok(ActiveVersion(AtomicU32::new(saved(log)?.0)))
+        Ok(ActiveVersion(AtomicU32::new(saved(log)?.max(ClusterVersion::OLDEST_RUNNING).0)))
     }
 
     pub(crate) fn get(&self) -> ClusterVersion {
@@ -36,7 +35,7 @@ impl ActiveVersion {
 
 /// Writes the version, durably. A store does so before it gets an identity, and so replaces that of an interrupted attempt.
 pub fn save(log: &dyn LogEngine, version: ClusterVersion) -> engine::Result<()> {
-    let value = version.has(Feature::VersionRow).then(|| Bytes::copy_from_slice(&version.0.to_be_bytes()));
+    let value = Some(Bytes::copy_from_slice(&version.0.to_be_bytes()));
     log.write(&LogBatch { local_rows: vec![(Bytes::from_static(ROW), value)], ..LogBatch::default() }, true)
 }
 
@@ -60,7 +59,6 @@ pub fn of_entry(entry: &Entry) -> ClusterVersion {
         EntryKind::Command => {
             codec::decode_command(entry.payload.clone()).map_or(ClusterVersion(u32::MAX), |it| it.version)
         }
-        EntryKind::Region if digest_of(entry).is_some() => Feature::Scrub.since(),
         EntryKind::Region | EntryKind::Configuration | EntryKind::Empty => ClusterVersion::OLDEST_STORED,
     }
 }
