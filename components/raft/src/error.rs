@@ -18,9 +18,6 @@ pub enum Error {
     /// Another configuration change is under way, or a precondition does not hold yet.
     #[error("configuration change refused: {0}")]
     ChangeRefused(&'static str),
-    /// The group cannot sleep, because some work is still open.
-    #[error("the group cannot sleep: {0}")]
-    Awake(&'static str),
     /// A quorum still exists, or this peer may not lead without one.
     #[error("leadership cannot be forced: {0}")]
     ForceRefused(&'static str),

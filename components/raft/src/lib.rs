@@ -63,9 +63,7 @@ pub use message::{Echo, Message, MessageBody, SnapshotMeta};
 use options::OwnOptions;
 pub use options::{Behaviour, InitialState, Options};
 pub use ready::{ReadState, Ready, RoleChange};
-pub use status::{
-    Fortification, Lease, PeerStatus, Replication, Role, SleepContract, SnapshotOutcome, Status,
-};
+pub use status::{Fortification, Lease, PeerStatus, Replication, Role, SnapshotOutcome, Status};
 
 /// Another name of [`Echo`].
 #[deprecated = "use `Echo`"]

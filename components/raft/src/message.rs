@@ -71,9 +71,6 @@ pub enum MessageBody {
         commit: Index,
         /// The peer returns it in its answer.
         echo: Echo,
-        /// True if the leader has offered sleep and waits for other peers to agree. A peer that has agreed keeps
-        /// sleeping.
-        offers_sleep: bool,
     },
     /// Peer to leader: the peer recognises the leader.
     HeartbeatResponse {

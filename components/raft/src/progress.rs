@@ -53,7 +53,7 @@ pub(crate) struct Progress {
     /// The next index to send.
     pub(crate) next_index: Index,
     pub(crate) state: ProgressState,
-    /// Boxed because it is rare, while a leader keeps one progress for each peer, even asleep.
+    /// Boxed because it is rare, while a leader keeps one progress for each peer, even at rest.
     pub(crate) search: Option<Box<HintSearch>>,
     inflight: VecDeque<Inflight>,
     inflight_bytes: usize,
@@ -78,7 +78,7 @@ pub(crate) struct Progress {
     pub(crate) heartbeat_count: u8,
     /// The start of the peer's silence: its last answer, or the first message after a rest. [`Instant::MAX`] during a rest.
     pub(crate) heard_at: Instant,
-    /// The time of the peer's last answer, or of the end of a sleep by agreement.
+    /// The time of the peer's last answer.
     pub(crate) answered_at: Instant,
     /// The last time at which `match_index` rose.
     matched_at: Instant,
@@ -428,12 +428,6 @@ impl Progress {
 
     pub(crate) fn is_in_snapshot(&self) -> bool {
         self.state == ProgressState::Snapshot
-    }
-
-    /// Restarts the timeout of the peer, which was not expected to answer while the group slept.
-    pub(crate) fn on_woken(&mut self, now: Instant) {
-        (self.heard_at, self.answered_at) = (now, now);
-        self.wants_heartbeat = true;
     }
 
     /// Records that a message could not be delivered.

@@ -14,15 +14,6 @@ pub enum Role {
     Leader,
 }
 
-/// The state that all peers must share before their group sleeps.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct SleepContract {
-    /// The term in which all peers have the same leader.
-    pub term: Term,
-    /// The last index of every log. All entries are committed.
-    pub last_index: Index,
-}
-
 /// The result of a snapshot transfer to a peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SnapshotOutcome {

@@ -35,7 +35,7 @@
 //! | raft worker | `round` |
 //! | liveness worker and hand-over | `health` |
 //! | one peer | `peer` |
-//! | mechanisms that act on peers | `operation`, `lease`, `compat` |
+//! | mechanisms that act on peers | `operation`, `lease` |
 //! | their view of a peer | `replica` |
 //! | other workers and handle | `apply`, `read`, `log_writer`, `handle`, `past` |
 //! | all that actors share | `isolate`, `shared`, `router`, `mail` |
@@ -48,7 +48,6 @@
 mod admission;
 mod apply;
 mod background;
-mod compat;
 mod config;
 mod cut;
 mod damage;
@@ -110,9 +109,9 @@ pub use mail::Unreachable;
 pub use message::{
     BarrierId, BarrierMessage, BarrierRequest, BarrierResponse, Confirmation, DeadKind, DeadRows, Follower,
     Lane, LinkReport, MembershipMessage, PlacementMessage, Probe, Question, RaftEnvelope, ReleaseStep,
-    Section, SleepDigest, SleepMessage, SleepOffer, Sleeper, SleeperList, SnapshotAck, SnapshotChunk,
-    SnapshotHeader, SnapshotMessage, SnapshotStatus, StoreHeartbeat, StoreMessage, SupportEpoch,
-    SupportMessage, SupportRequest, SyncMark,
+    Section, SleepDigest, SleepMessage, Sleeper, SleeperList, SnapshotAck, SnapshotChunk, SnapshotHeader,
+    SnapshotMessage, SnapshotStatus, StoreHeartbeat, StoreMessage, SupportEpoch, SupportMessage,
+    SupportRequest, SyncMark,
 };
 pub use open::Ports;
 pub use past::scan as past_scan;

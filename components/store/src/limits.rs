@@ -347,22 +347,8 @@ pub(crate) const STALL_BEHIND_BACKLOG_MAX: Duration = Duration::from_secs(80);
 /// Regions in one message about sleepers or releases.
 pub(crate) const SLEEP_ITEMS_MAX: usize = 4_096;
 
-/// The shortest time for which a region stays awake once it has woken or has a new leader: the cause may not be over.
-pub(crate) const AWAKE_MIN: Duration = Duration::from_millis(500);
-
-/// Peers of one raft worker that may be awake and idle for the whole configured time; their heartbeats take a hundredth
-/// of a core. If more are awake, they fall asleep sooner.
-pub(crate) const AWAKE_PEERS_AMPLE: u32 = 512;
-
-/// Election timeouts after which an offer of sleep is void if a peer has not agreed: a message was lost. Where
-/// thousands of peers are awake a round takes long, and with a shorter time no offer would succeed.
-pub(crate) const OFFER_TIMEOUTS: u32 = 5;
-
-/// The time between a failed offer of sleep and the next one; twice as long each time …
-pub(crate) const OFFER_RETRY_MIN: Duration = Duration::from_millis(500);
-
-/// … up to this. So a peer that cannot agree costs its region one message every few seconds.
-pub(crate) const OFFER_RETRY_MAX: Duration = Duration::from_secs(8);
+/// The time for which a leader sends heartbeats to all its peers once an operation has to know which of them answer.
+pub(crate) const PEERS_PROBED_FOR: Duration = Duration::from_millis(500);
 
 /// The interval at which upkeep checks the free space while there is plenty …
 pub(crate) const DISK_CHECK_INTERVAL: Duration = Duration::from_millis(500);

@@ -16,7 +16,7 @@ use crate::{
         ApplyMail, Assigned, CollectorMail, Hashing, JournalMail, LivenessMail, LogTask, LongRead,
         OperationMail, RaftMail, RemoverMail, SizeMail, SnapshotMail, UpkeepMail,
     },
-    message::{SleepMessage, SleepOffer, Sleeper, SupportMessage},
+    message::{SleepMessage, SupportMessage},
     request::read::{ConfirmedRead, ReadMail},
 };
 
@@ -77,36 +77,9 @@ impl Router {
         self.read[self.read_at(region_id)].send(ReadMail::Applied(reads));
     }
 
-    /// Distributes another store's message about sleepers: each raft worker gets the part about its regions.
     pub(crate) fn send_sleep(&self, from: StoreId, message: SleepMessage) {
-        let count = self.raft.len();
-        let of_offer = |offer: &SleepOffer| offer.region_id;
-        let of_sleeper = |sleeper: &Sleeper| sleeper.region_id;
         match message {
-            SleepMessage::Offer { incarnation, offers } => {
-                for (at, offers) in Router::by_worker(count, offers, of_offer) {
-                    self.raft[at].send(RaftMail::Sleep(from, SleepMessage::Offer { incarnation, offers }));
-                }
-            }
-            SleepMessage::Agreed { leader_incarnation, follower_incarnation, offers } => {
-                for (at, offers) in Router::by_worker(count, offers, of_offer) {
-                    let agreed = SleepMessage::Agreed { leader_incarnation, follower_incarnation, offers };
-                    self.raft[at].send(RaftMail::Sleep(from, agreed));
-                }
-            }
-            SleepMessage::Wake(sleepers) => {
-                for (at, sleepers) in Router::by_worker(count, sleepers, of_sleeper) {
-                    self.raft[at].send(RaftMail::Sleep(from, SleepMessage::Wake(sleepers)));
-                }
-            }
-            SleepMessage::NotLed(sleepers) => {
-                for (at, sleepers) in Router::by_worker(count, sleepers, of_sleeper) {
-                    self.raft[at].send(RaftMail::Sleep(from, SleepMessage::NotLed(sleepers)));
-                }
-            }
-            SleepMessage::Sleepers(list) => {
-                self.broadcast_raft(|| RaftMail::Sleep(from, SleepMessage::Sleepers(list.clone())));
-            }
+            SleepMessage::Sleepers(list) => self.broadcast_raft(|| RaftMail::Sleepers(from, list.clone())),
             SleepMessage::Digest(digest) => self.liveness.send(LivenessMail::Digest { from, digest }),
             SleepMessage::Compare => self.liveness.send(LivenessMail::Compare { from }),
         }

@@ -130,7 +130,7 @@ metrics! {
     SLEEPING_PEERS = "sheaf_store_sleeping_peers", Gauge, [], "Replicas of this store that sleep (hibernate), so they have no timer and send nothing.";
     SLEEPS = "sheaf_store_sleeps_total", Counter, [], "Number of times that a replica of this store fell asleep.";
     WAKES = "sheaf_store_wakes_total", Counter, [], "Number of times that a replica of this store woke.";
-    SLEEP_OFFERS_FAILED = "sheaf_store_sleep_offers_failed_total", Counter, [], "Number of times that an idle leader could not sleep because a replica did not agree.";
+    SLEEP_OFFERS_FAILED = "sheaf_store_sleep_offers_failed_total", Counter, [], "Always zero, because a replica sleeps without the agreement of the others.";
     SLEEP_COMPARISONS = "sheaf_store_sleep_comparisons_total", Counter, [], "Number of times that this store and another disagreed about sleeping regions and compared them one by one.";
     STORE_AVAILABLE_BYTES = "sheaf_store_available_bytes", Gauge, [], "Free bytes on the device of the data directory.";
     STORE_ROOM_BYTES = "sheaf_store_room_bytes", Gauge, [], "Free bytes beyond the reserve and the needs of flushes and compactions. Without any the store refuses writes.";

@@ -16,7 +16,7 @@ use proto::{
         store_transport_server::{StoreTransport, StoreTransportServer},
     },
 };
-use store::{SleepMessage, StoreMessage};
+use store::StoreMessage;
 use telemetry::names;
 use tokio::time::timeout;
 use tonic::{Request, Response, Status, Streaming};
@@ -282,16 +282,11 @@ fn run_of(open: &LaneOpen) -> Run {
     Run { incarnation: Incarnation(open.from_incarnation), nonce: open.from_run }
 }
 
-/// Returns whether a message belongs to the run that has opened its lane. Store heartbeats and messages about sleep name their
-/// run.
+/// Returns whether a message belongs to the run that has opened its lane. Store heartbeats and probes name their run.
 fn is_of(message: &StoreMessage, run: Run) -> bool {
     match message {
         StoreMessage::Heartbeat(heartbeat) => heartbeat.incarnation == run.incarnation,
         StoreMessage::Probe(probe) => probe.incarnation == run.incarnation,
-        StoreMessage::Sleep(SleepMessage::Offer { incarnation, .. }) => *incarnation == run.incarnation,
-        StoreMessage::Sleep(SleepMessage::Agreed { follower_incarnation, .. }) => {
-            *follower_incarnation == run.incarnation
-        }
         StoreMessage::Sleep(_)
         | StoreMessage::Support(_)
         | StoreMessage::Barrier(_)

@@ -91,8 +91,8 @@ impl TryFrom<MessageBody> for wire::raft_message::Body {
                     stamp: Some(echo.into()),
                 })
             }
-            MessageBody::Heartbeat { commit, echo, offers_sleep } => {
-                Body::Heartbeat(wire::Heartbeat { commit: commit.0, stamp: Some(echo.into()), offers_sleep })
+            MessageBody::Heartbeat { commit, echo } => {
+                Body::Heartbeat(wire::Heartbeat { commit: commit.0, stamp: Some(echo.into()) })
             }
             MessageBody::HeartbeatResponse { echo, last_index } => {
                 Body::HeartbeatResponse(wire::HeartbeatResponse {
@@ -148,7 +148,6 @@ impl TryFrom<wire::raft_message::Body> for MessageBody {
             Body::Heartbeat(heartbeat) => MessageBody::Heartbeat {
                 commit: Index(heartbeat.commit),
                 echo: echo_of(heartbeat.stamp, "Heartbeat")?,
-                offers_sleep: heartbeat.offers_sleep,
             },
             Body::HeartbeatResponse(answer) => MessageBody::HeartbeatResponse {
                 echo: echo_of(answer.stamp, "HeartbeatResponse")?,
@@ -289,7 +288,7 @@ mod tests {
             append(Vec::new()),
             MessageBody::AppendAccepted { match_index: Index(7), echo: ECHO },
             MessageBody::AppendRejected { prev_index: Index(6), last_index, hint: PREV, echo: ECHO },
-            MessageBody::Heartbeat { commit, echo: ECHO, offers_sleep: true },
+            MessageBody::Heartbeat { commit, echo: ECHO },
             MessageBody::HeartbeatResponse { echo: Echo::default(), last_index },
             MessageBody::VoteRequest { is_pre_vote: true, is_forced: false, last_index, last_term },
             MessageBody::VoteRequest { is_pre_vote: false, is_forced: true, last_index, last_term },

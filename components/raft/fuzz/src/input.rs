@@ -127,11 +127,7 @@ impl Bits<'_> {
                 hint: self.position(group),
                 echo: self.echo(now),
             },
-            7 => MessageBody::Heartbeat {
-                commit: Index(self.number()),
-                echo: self.echo(now),
-                offers_sleep: false,
-            },
+            7 => MessageBody::Heartbeat { commit: Index(self.number()), echo: self.echo(now) },
             8 => MessageBody::HeartbeatResponse { echo: self.echo(now), last_index: Index(self.number()) },
             9 => {
                 let last = self.position(group);
@@ -323,12 +319,8 @@ impl Host {
             1 => self.group.transfer_leader(now, peer).is_err(),
             2 => self.group.abort_change(now).is_err(),
             3 => self.group.force_leader(now, &[peer], 7).is_err(),
-            4 => {
-                let contract = self.group.sleep_contract(|_| false);
-                contract.and_then(|contract| self.group.sleep(contract)).is_err()
-            }
-            5 => {
-                self.group.wake(now);
+            4 | 5 => {
+                self.group.shrink();
                 false
             }
             6 => {

@@ -12,7 +12,6 @@ impl RaftGroup {
         if index > self.log.last().index {
             return false;
         }
-        self.rouse(now);
         if !matches!(self.role, RoleState::Follower(_)) {
             self.become_follower(now, self.hard_state.term, None);
         }

@@ -19,7 +19,6 @@ impl RaftGroup {
     /// asks for votes after a short random wait, but not before its promise to the leader ends. If it hears the leader
     /// in the meantime, nothing happens.
     pub fn suspect_leader(&mut self, now: Instant) {
-        self.rouse(now);
         let RoleState::Follower(follower) = &mut self.role else { return };
         if follower.is_suspicious {
             return;
@@ -34,7 +33,6 @@ impl RaftGroup {
     /// Makes a leader step down, because a quorum of this group's stores no longer confirms that it hears this one. The
     /// peer stays in its term, so that it disturbs no other.
     pub fn quorum_lost(&mut self, now: Instant) {
-        self.rouse(now);
         if matches!(self.role, RoleState::Leader(_)) {
             self.become_follower(now, self.hard_state.term, None);
         }
@@ -71,7 +69,6 @@ impl RaftGroup {
 
     /// Begins a pre-vote, at once or when the promise to a leader ends. The election timeout calls it. A leader does nothing.
     pub fn campaign(&mut self, now: Instant) {
-        self.rouse(now);
         if self.role() == Role::Leader || self.is_fortifying() {
             return;
         }
@@ -252,7 +249,6 @@ impl RaftGroup {
             has_sent_timeout_now: false,
             disk_check_at: Instant::ZERO,
             quorum_grace_until: now,
-            offered_sleep: None,
             is_quiet: false,
             probes_until: Instant::ZERO,
         }));

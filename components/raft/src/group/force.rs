@@ -27,7 +27,6 @@ impl RaftGroup {
     /// configuration without the lost peers, in which it votes, even if it was a learner. The caller sees the success in
     /// the role, and in a configuration with this `change_id`.
     pub fn force_leader(&mut self, now: Instant, lost: &[PeerId], change_id: u64) -> Result<()> {
-        self.rouse(now);
         let configuration = self.configurations.in_force();
         let is_known = |peer: &PeerId| configuration.is_voter(*peer) || configuration.is_learner(*peer);
         if let Some(unknown) = lost.iter().find(|peer| !is_known(peer) || **peer == self.options.id) {

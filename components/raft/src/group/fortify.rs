@@ -12,14 +12,14 @@
 use types::{Instant, PeerId, Term};
 
 use super::{RaftGroup, state::RoleState};
-use crate::{Fortification, LEASE};
+use crate::{Fortification, LEASE, progress::Progress};
 
 // The follower.
 impl RaftGroup {
     /// Fortifies `leader`, if this peer follows it in `term`. Returns whether it does so now.
     pub fn fortify(&mut self, leader: PeerId, term: Term) -> bool {
         // A peer without a log leaves no trace, so a successor with its id would not be bound.
-        let is_able = !self.log.is_uninitialised() && !self.election.is_asleep;
+        let is_able = !self.log.is_uninitialised();
         let is_open = term == self.hard_state.term && term > self.election.released_term;
         let RoleState::Follower(follower) = &mut self.role else { return false };
         let fortifies = is_able && is_open && follower.leader() == Some(leader);
@@ -141,9 +141,31 @@ impl RaftGroup {
     /// Returns whether this peer has applied its whole log, and needs no timer because of fortification.
     #[must_use]
     pub fn is_at_rest(&self) -> bool {
-        (self.is_fortifying() || self.is_quiet())
-            && self.check_idle().is_ok()
-            && self.deadline() == Instant::MAX
+        (self.is_fortifying() || self.is_quiet()) && self.is_idle() && self.deadline() == Instant::MAX
+    }
+
+    /// Returns whether everything in the log is committed, durable and applied, and no work is open.
+    fn is_idle(&self) -> bool {
+        let last_index = self.log.last().index;
+        let has_reads = matches!(&self.role, RoleState::Follower(follower) if follower.has_reads());
+        self.hard_state.commit == last_index
+            && self.applied == last_index
+            && self.persistence.in_flight.is_empty()
+            && !self.retry.is_waiting()
+            && !has_reads
+            && !self.has_ready()
+    }
+
+    /// Releases unused capacity: most groups are at rest most of the time.
+    pub fn shrink(&mut self) {
+        self.log.shrink();
+        self.persistence.in_flight.shrink_to_fit();
+        self.configurations.shrink();
+        if let RoleState::Leader(leader) = &mut self.role {
+            leader.progress.iter_mut().for_each(Progress::shrink);
+            leader.progress.shrink_to_fit();
+            leader.reads.shrink();
+        }
     }
 
     /// Decides from which peers this leader expects an answer. Every input that can change that ends here, or in a Ready.

@@ -16,7 +16,7 @@ impl RaftGroup {
     #[must_use]
     pub fn lease(&self, now: Instant) -> Option<Lease> {
         let RoleState::Leader(leader) = &self.role else { return None };
-        if self.election.is_asleep || leader.has_sent_timeout_now || !self.has_committed_in_term() {
+        if leader.has_sent_timeout_now || !self.has_committed_in_term() {
             return None;
         }
         let own = (self.options.id, now);

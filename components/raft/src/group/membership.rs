@@ -14,7 +14,6 @@ impl RaftGroup {
     /// Appends a configuration, which is in force at once. If it changes voters, it must be joint, with all present
     /// voters as its outgoing half; the leader then leaves the joint configuration by itself.
     pub fn propose_conf_change(&mut self, now: Instant, change: ConfigurationChange) -> Result<Index> {
-        self.rouse(now);
         let RoleState::Leader(leader) = &self.role else { return Err(Error::NotLeader) };
         if leader.transfer.is_some() {
             return Err(Error::ProposalDropped("a transfer of the leadership is under way"));
@@ -44,7 +43,6 @@ impl RaftGroup {
     /// - A later leader needs a majority of the outgoing half, whichever of the two configurations ends its log, and
     ///   finds C_old there once that is committed.
     pub fn abort_change(&mut self, now: Instant) -> Result<Index> {
-        self.rouse(now);
         if self.role() != Role::Leader {
             return Err(Error::NotLeader);
         }

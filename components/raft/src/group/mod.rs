@@ -24,7 +24,6 @@ mod membership;
 mod output;
 mod reads;
 mod replication;
-mod sleep;
 mod state;
 mod step;
 #[cfg(test)]
@@ -109,8 +108,8 @@ impl RaftGroup {
 
     /// Proposes a command. When this returns, the command is in the log, but not committed. It is committed when an
     /// entry with this index and term is handed out, and lost when the entry at this index has another term.
-    pub fn propose(&mut self, now: Instant, payload: Bytes) -> Result<(Index, Term)> {
-        self.propose_as(now, EntryKind::Command, payload)
+    pub fn propose(&mut self, _now: Instant, payload: Bytes) -> Result<(Index, Term)> {
+        self.propose_as(EntryKind::Command, payload)
     }
 
     /// Proposes a command that no follower waits for. Followers learn of its commit with the next append or heartbeat,
@@ -127,18 +126,17 @@ impl RaftGroup {
 
     /// Lets followers learn at once of the commit of every entry so far, also of quiet ones. Returns false if they do anyway.
     pub fn announce_commits(&mut self) -> bool {
-        let (last_index, is_asleep) = (self.log.last().index, self.is_asleep());
+        let last_index = self.log.last().index;
         let RoleState::Leader(leader) = &mut self.role else { return false };
-        !is_asleep && std::mem::replace(&mut leader.last_urgent, last_index) < last_index
+        std::mem::replace(&mut leader.last_urgent, last_index) < last_index
     }
 
     /// Proposes a change of the region itself.
-    pub fn propose_region(&mut self, now: Instant, payload: Bytes) -> Result<(Index, Term)> {
-        self.propose_as(now, EntryKind::Region, payload)
+    pub fn propose_region(&mut self, _now: Instant, payload: Bytes) -> Result<(Index, Term)> {
+        self.propose_as(EntryKind::Region, payload)
     }
 
-    fn propose_as(&mut self, now: Instant, kind: EntryKind, payload: Bytes) -> Result<(Index, Term)> {
-        self.rouse(now);
+    fn propose_as(&mut self, kind: EntryKind, payload: Bytes) -> Result<(Index, Term)> {
         let RoleState::Leader(leader) = &self.role else { return Err(Error::NotLeader) };
         if leader.transfer.is_some() {
             return Err(Error::ProposalDropped("a transfer of the leadership is under way"));

@@ -20,7 +20,6 @@ impl RaftGroup {
     /// Asks for a read index. The answer comes in [`Ready::reads`](crate::Ready::reads) with the same `id`. A follower
     /// asks its leader; without a leader the answer is "ask again" at once.
     pub fn read_index(&mut self, now: Instant, id: u64) {
-        self.rouse(now);
         let expires_at = now + self.options.behaviour.election_timeout;
         match &mut self.role {
             RoleState::Leader(_) => self.queue_read(now, None, id),

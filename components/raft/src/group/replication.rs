@@ -130,7 +130,6 @@ impl RaftGroup {
     ) {
         self.begin_read_attempt();
         self.update_rest(now);
-        let offers_sleep = self.offers_sleep();
         let RoleState::Leader(leader) = &mut self.role else { return };
         let echo = leader.echo(now);
         let mut sender = Sender {
@@ -143,7 +142,6 @@ impl RaftGroup {
             outbox: &mut self.outbox,
             messages,
             echo,
-            offers_sleep,
             now,
         };
         let mut is_waiting = false;
@@ -218,7 +216,6 @@ struct Sender<'a> {
     outbox: &'a mut Outbox,
     messages: &'a mut Vec<Message>,
     echo: Echo,
-    offers_sleep: bool,
     now: Instant,
 }
 
@@ -268,9 +265,8 @@ impl Sender<'_> {
     /// Sends a heartbeat. It must not commit more than the peer is known to have.
     fn send_heartbeat(&mut self, progress: &mut Progress) {
         let commit = self.commit.min(progress.match_index);
-        let (echo, offers_sleep) =
-            (if progress.is_resting() { Echo::default() } else { self.echo }, self.offers_sleep);
-        self.push(progress.id, MessageBody::Heartbeat { commit, echo, offers_sleep });
+        let echo = if progress.is_resting() { Echo::default() } else { self.echo };
+        self.push(progress.id, MessageBody::Heartbeat { commit, echo });
         progress.on_heartbeat_sent(self.now, commit);
     }
 

@@ -5,7 +5,7 @@ use std::{collections::VecDeque, num::NonZeroU64, time::Duration};
 use types::{Configuration, HardState, Index, Instant, PeerId, Random, Term};
 
 use crate::{
-    Echo, Fortification, Message, OwnOptions, PROMISE, ReadState, Ready, Role, SleepContract, SnapshotMeta,
+    Echo, Fortification, Message, OwnOptions, PROMISE, ReadState, Ready, Role, SnapshotMeta,
     limits::SUSPICION_DELAY_MAX, progress::Progress, quorum,
 };
 
@@ -90,8 +90,6 @@ pub(super) struct Leader {
     pub(super) disk_check_at: Instant,
     /// The time before which a missing quorum does not end the leadership. Set when this peer itself was late.
     pub(super) quorum_grace_until: Instant,
-    /// The contract by which the other peers were asked to sleep.
-    pub(super) offered_sleep: Option<Box<SleepContract>>,
     /// True while peers that owe no answer get no heartbeats.
     pub(super) is_quiet: bool,
     /// The time before which the leader is not quiet.
@@ -124,7 +122,7 @@ pub(super) struct Forced {
 pub(super) struct LeaderReads {
     /// The number of the newest attempt.
     pub(super) nonce: u64,
-    /// Allocated with the first request, and released when the group sleeps.
+    /// Allocated with the first request, and released by `shrink`.
     open: Option<Box<OpenReads>>,
 }
 
@@ -170,8 +168,6 @@ pub(super) struct ElectionClock {
     pub(super) released_term: Term,
     /// Failed elections since a leader was heard. The next timeout grows with them.
     pub(super) failed_rounds: u32,
-    /// True if the group sleeps and so keeps no deadline (decision 0020).
-    pub(super) is_asleep: bool,
     pub(super) random: Random,
 }
 
@@ -518,7 +514,6 @@ impl ElectionClock {
             vote_not_before,
             released_term: Term(0),
             failed_rounds: 0,
-            is_asleep: false,
             random: Random::new(seed),
         };
         clock.rearm(options, now);

@@ -34,7 +34,6 @@ impl RaftGroup {
         if message.term >= Term(TERM_MAX) {
             return Err("its term is impossibly high");
         }
-        self.rouse_for(now, &message);
         self.check_fence(now, message.from);
         if message.term.0 > self.hard_state.term.0.saturating_add(TERM_JUMP_MAX) {
             return self.on_implausible_term(now);

@@ -10,9 +10,6 @@ use super::{
 impl RaftGroup {
     /// Does all work that is due at `now`. The caller may call it at any time.
     pub fn tick(&mut self, now: Instant) {
-        if self.election.is_asleep {
-            return;
-        }
         if self.retry.is_due(now) {
             self.retry = Retry::default();
         }
@@ -30,9 +27,6 @@ impl RaftGroup {
     /// Returns the time at which [`RaftGroup::tick`] next has work to do, or [`Instant::MAX`] if there is none.
     #[must_use]
     pub fn deadline(&self) -> Instant {
-        if self.election.is_asleep {
-            return Instant::MAX;
-        }
         let role_deadline = match &self.role {
             RoleState::Leader(leader) => self.leader_deadline(leader),
             RoleState::Follower(_) | RoleState::PreCandidate(_) | RoleState::Candidate(_) => {

@@ -14,7 +14,6 @@ impl RaftGroup {
     /// accepts proposals again. If `to` is this peer itself, the call cancels a transfer whose target has not been told
     /// to campaign yet.
     pub fn transfer_leader(&mut self, now: Instant, to: PeerId) -> Result<()> {
-        self.rouse(now);
         let deadline = now + self.options.behaviour.election_timeout;
         let RoleState::Leader(leader) = &mut self.role else { return Err(Error::NotLeader) };
         if to == self.options.id {

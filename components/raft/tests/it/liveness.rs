@@ -1,4 +1,4 @@
-//! Named scenarios about the choice of the leader: priorities, sleep, transfers, and the time that elections take.
+//! Named scenarios about the choice of the leader: priorities, transfers, and the time that elections take.
 
 use std::time::Duration;
 
@@ -62,79 +62,6 @@ fn a_preference_never_blocks_an_election() {
         cluster.run_until(4_000, |cluster| cluster.leader().is_some());
         assert_ne!(cluster.leader(), Some(3), "seed {seed}");
     }
-}
-
-fn sleep_all(cluster: &mut Cluster, ids: &[u64], down: &[u64]) {
-    let is_down = |peer: PeerId| down.contains(&peer.0);
-    let contract = cluster.group(1).sleep_contract(is_down).expect("nothing is open");
-    for id in ids {
-        cluster.with(*id, |group, _| group.sleep(contract)).expect("up").expect("it is where all are");
-    }
-    cluster.delivered.clear();
-}
-
-/// A sleeping group sends no messages. The peer that wakes first wakes the others, and the leader is still the same.
-#[test]
-fn a_sleeping_group_says_nothing_and_wakes_at_once() {
-    let mut cluster = cluster(7, 3);
-    cluster.run(300);
-    let term = cluster.group(1).term();
-    sleep_all(&mut cluster, &[1, 2, 3], &[]);
-    cluster.run(60_000);
-    assert!(cluster.delivered.is_empty(), "{:?}", cluster.delivered);
-    let asked_at = cluster.now;
-    let (index, _) = cluster.propose(1, "x").expect("up").expect("leads");
-    cluster.run_until(100, |cluster| cluster.group(1).commit_index() >= index);
-    assert!(cluster.now.since(asked_at) <= Duration::from_millis(4), "no extra round trip");
-    cluster.run(3_000);
-    assert_eq!((cluster.leader(), cluster.group(1).term()), (Some(1), term));
-    // The leader answers a follower that wakes alone.
-    sleep_all(&mut cluster, &[1, 2, 3], &[]);
-    cluster.run(60_000);
-    cluster.with(3, |group, now| group.wake(now));
-    cluster.run(3_000);
-    assert_eq!((cluster.leader(), cluster.group(1).term()), (Some(1), term));
-    assert!((1..=3).all(|id| !cluster.group(id).is_asleep()));
-    // It also answers a read of a follower.
-    sleep_all(&mut cluster, &[1, 2, 3], &[]);
-    cluster.run(60_000);
-    cluster.read(3, 9);
-    cluster.run(50);
-    assert_eq!(cluster.host(3).answers.last(), Some(&(9, Some(index))));
-}
-
-/// If a leader dies while its group sleeps, the others elect a new one as soon as they know that its store is down.
-#[test]
-fn a_sleeping_group_whose_leader_dies_elects_another() {
-    let mut cluster = cluster(7, 3);
-    cluster.run(300);
-    sleep_all(&mut cluster, &[1, 2, 3], &[]);
-    cluster.run(60_000);
-    cluster.crash(1);
-    for id in [2, 3] {
-        cluster.with(id, |group, now| group.suspect_leader(now));
-    }
-    let suspected_at = cluster.now;
-    cluster.run_until(1_000, |cluster| cluster.leader().is_some_and(|id| id != 1));
-    // The promise to the dead leader has ended long ago.
-    assert!(cluster.now.since(suspected_at) <= Duration::from_millis(200));
-}
-
-/// A group sleeps without a peer whose store is down, and sends it the missing entries when the store is back.
-#[test]
-fn a_dead_store_does_not_prevent_sleep() {
-    let mut cluster = cluster(7, 3);
-    cluster.crash(3);
-    cluster.propose(1, "3 lacks this").expect("up").expect("leads");
-    cluster.run(300);
-    assert!(cluster.group(1).sleep_contract(|_| false).is_err());
-    sleep_all(&mut cluster, &[1, 2], &[3]);
-    cluster.run(60_000);
-    cluster.restart(3);
-    cluster.with(1, |group, now| group.wake(now));
-    cluster.run(300);
-    assert_eq!(cluster.group(3).last(), cluster.group(1).last());
-    assert_eq!(cluster.leader(), Some(1));
 }
 
 /// A new leader commits the entries of earlier leaders within a round trip and a write after its election.

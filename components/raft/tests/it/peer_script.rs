@@ -133,11 +133,7 @@ impl PeerScript {
                 let commit = index(words, "commit");
                 MessageBody::Append { prev, entries, commit, echo: Echo::default() }
             }
-            "heartbeat" => MessageBody::Heartbeat {
-                commit: index(words, "commit"),
-                echo: Echo::default(),
-                offers_sleep: false,
-            },
+            "heartbeat" => MessageBody::Heartbeat { commit: index(words, "commit"), echo: Echo::default() },
             "alive" => MessageBody::HeartbeatResponse { echo: echo(), last_index: index(words, "last") },
             "accepted" => MessageBody::AppendAccepted { match_index: index(words, "match"), echo: echo() },
             "rejected" => {

@@ -27,7 +27,6 @@ struct Run {
     proposal_count: u64,
     read_count: u64,
     change_count: u64,
-    sleep_count: u64,
 }
 
 impl Run {
@@ -54,7 +53,7 @@ impl Run {
                 host.set_drift(now, drift_ppm);
             }
         }
-        Run { cluster, proposal_count: 0, read_count: 0, change_count: 0, sleep_count: 0 }
+        Run { cluster, proposal_count: 0, read_count: 0, change_count: 0 }
     }
 
     fn any_peer(&mut self) -> u64 {
@@ -116,26 +115,14 @@ impl Run {
                 // The leader refuses if there is no joint configuration.
                 self.cluster.with(leader, |group, now| group.abort_change(now).is_ok());
             }
-            99 => self.sleep(leader),
+            99 => {
+                self.cluster.with(id, |group, _| group.shrink());
+            }
             100 => {
                 let millis = self.cluster.random() % 1_000;
                 self.cluster.run(millis);
             }
             _ => self.cluster.run(50),
-        }
-    }
-
-    /// Puts the peers to sleep that may sleep. Any of them may wake again at any time.
-    fn sleep(&mut self, leader: u64) {
-        let contract = self.cluster.with(leader, |group, _| group.sleep_contract(|_| false).ok());
-        for id in 1..=PEER_COUNT {
-            if let Some(Some(contract)) = contract {
-                let is_asleep = self.cluster.with(id, |group, _| group.sleep(contract).is_ok());
-                self.sleep_count += u64::from(is_asleep == Some(true));
-            }
-            if self.cluster.chance(200) {
-                self.cluster.with(id, |group, now| group.wake(now));
-            }
         }
     }
 
@@ -197,8 +184,6 @@ impl Run {
         cluster.blocked.clear();
         for id in 1..=PEER_COUNT {
             cluster.restart(id);
-            // The store of a peer wakes it if its leader has died while the group slept.
-            cluster.with(id, |group, now| group.wake(now));
         }
         cluster.run(5_000);
         // A leader that has sent TimeoutNow has no lease for the rest of its term, so the last term must be a new one.
@@ -246,7 +231,7 @@ fn seeds() -> std::ops::Range<u64> {
 #[test]
 fn no_seed_breaks_safety_and_all_recover() {
     let mut committed = Index(0);
-    let (mut elections, mut changes, mut sleeps) = (0, 0, 0);
+    let (mut elections, mut changes) = (0, 0);
     let mut failed = Vec::new();
     for seed in seeds() {
         let Ok(run) = std::panic::catch_unwind(|| run(seed, 400)) else {
@@ -257,8 +242,7 @@ fn no_seed_breaks_safety_and_all_recover() {
         committed = committed.max(run.cluster.ghost.last_committed());
         elections += run.cluster.ghost.term_leaders().len();
         changes += run.change_count;
-        sleeps += run.sleep_count;
     }
-    println!("most entries {committed}, elections {elections}, changes {changes}, sleeps {sleeps}");
+    println!("most entries {committed}, elections {elections}, changes {changes}");
     assert!(failed.is_empty(), "failed seeds: {failed:?}");
 }

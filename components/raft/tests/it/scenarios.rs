@@ -484,8 +484,7 @@ fn a_peer_that_claims_absurd_terms_does_not_end_elections() {
     for round in 0..50 {
         let term = Term(u64::MAX / 2 - 1 - round);
         for to in [1, 2] {
-            let body =
-                MessageBody::Heartbeat { commit: Index(1), echo: Default::default(), offers_sleep: false };
+            let body = MessageBody::Heartbeat { commit: Index(1), echo: Default::default() };
             cluster.deliver(Message { from: PeerId(3), to: PeerId(to), term, body });
         }
         cluster.run(20);

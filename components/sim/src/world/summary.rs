@@ -112,10 +112,6 @@ pub(super) fn region_item_count(message: &StoreMessage) -> usize {
         | StoreMessage::DeadRows(_)
         | StoreMessage::Barrier(_) => 1,
         StoreMessage::Support(SupportMessage::Release(_, followers)) => followers.len(),
-        StoreMessage::Sleep(SleepMessage::Offer { offers, .. } | SleepMessage::Agreed { offers, .. }) => {
-            offers.len()
-        }
-        StoreMessage::Sleep(SleepMessage::Wake(sleepers) | SleepMessage::NotLed(sleepers)) => sleepers.len(),
         StoreMessage::Sleep(SleepMessage::Sleepers(list)) => list.sleepers.len(),
         StoreMessage::Sleep(SleepMessage::Digest(_) | SleepMessage::Compare)
         | StoreMessage::Support(

@@ -84,14 +84,11 @@ fn hand_over(
         return false;
     }
     let voters = &peer.group().configuration().voters;
-    // A sleeping peer sends no answers, and has the whole log. A peer that is far behind would block the region's
-    // writes until it has caught up.
-    let is_asleep = peer.group().is_asleep();
+    // A peer that is far behind would block the region's writes until it has caught up.
     let rank = |member: &PeerStatus| {
         let health = health_of(peer.find_store(member.id)?);
         let ability = Ability::of(health.unfitness, health.link.refuses_entries);
-        let follows = member.replication == Replication::Replicate && now < member.heard_at + SILENT_AFTER;
-        let is_ready = is_asleep || follows;
+        let is_ready = member.replication == Replication::Replicate && now < member.heard_at + SILENT_AFTER;
         let can_lead = !health.is_cut_off()
             && !peer.is_in_quarantine(member.id)
             && (is_stopping || ((ability > own || peer.is_quarantined()) && is_ready));

@@ -7,7 +7,7 @@
 
 use std::collections::BTreeMap;
 
-use types::{Instant, StoreId};
+use types::StoreId;
 
 use super::{LeasePeer, Support};
 use crate::{
@@ -19,10 +19,10 @@ use crate::{
 
 /// The changes of the digests in one round. The liveness worker adds up those of all raft workers.
 #[derive(Default)]
-pub(crate) struct DigestChanges(BTreeMap<StoreId, SleepChange>);
+pub(super) struct DigestChanges(BTreeMap<StoreId, SleepChange>);
 
 impl DigestChanges {
-    pub(crate) fn of(&mut self, store: StoreId) -> &mut SleepChange {
+    pub(super) fn of(&mut self, store: StoreId) -> &mut SleepChange {
         self.0.entry(store).or_default()
     }
 
@@ -38,18 +38,13 @@ impl Support {
     pub(crate) fn on_list(
         &mut self,
         scope: &mut Scope<'_, impl LeasePeer>,
-        now: Instant,
         from: StoreId,
         list: &SleeperList,
     ) {
         for (region_id, peer) in scope.peers.select(|id| list.section.contains(id)) {
-            if list.contains(Sleeper { region_id, term: peer.group().term() }) {
-                continue;
-            }
-            if peer.fortify_state().follows(from) {
+            let is_listed = list.contains(Sleeper { region_id, term: peer.group().term() });
+            if !is_listed && peer.fortify_state().follows(from) {
                 self.probe_leader(peer);
-            } else if peer.on_unlisted(now, from) {
-                peer.touch(scope.touched);
             }
         }
     }
@@ -60,7 +55,9 @@ pub(crate) fn list_sleepers(scope: &mut Scope<'_, impl LeasePeer>, worker_at: us
     let sleepers: Vec<_> = scope
         .peers
         .values_mut()
-        .filter_map(|peer| Some(Sleeper { region_id: peer.region_id(), term: peer.relied_on_by(to)? }))
+        .filter_map(|peer| {
+            Some(Sleeper { region_id: peer.region_id(), term: peer.fortify_state().fortified_from(to)? })
+        })
         .collect();
     for list in SleeperList::of(worker_at as u64, scope.shared.router.raft.len() as u64, &sleepers) {
         scope.out.messages.push(to, Lane::Liveness, StoreMessage::Sleep(SleepMessage::Sleepers(list)));

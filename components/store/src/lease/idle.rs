@@ -1,7 +1,7 @@
 //! The sleep of idle peers.
 //!
 //! A store holds tens of thousands of peers, and cannot afford buffers or regular visits for all of them. A fortified peer
-//! without open work has no timer, so it needs no agreement to sleep. The worker lists the peers that are awake, checks them
+//! without open work has no timer, so each peer sleeps on its own. The worker lists the peers that are awake, checks them
 //! once a second, and frees the memory of those that have been idle for `sleep_after`. A sleeping peer has no work: the round
 //! that gives it any puts it back on the list.
 
@@ -22,7 +22,7 @@ use crate::{
 
 #[derive(Clone, Copy, Default)]
 pub(crate) enum IdleState {
-    /// The worker does not check the peer: it is new, or the cluster is below version 3.
+    /// The peer has had no round yet.
     #[default]
     Unchecked,
     /// `has_worked`: since the last check.

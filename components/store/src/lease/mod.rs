@@ -45,12 +45,15 @@ use std::{
     sync::Arc,
 };
 
-use types::{Feature, Instant, RegionId, StoreId, Term};
+use types::{Feature, Instant, RegionId, StoreId};
 
-use self::{campaigns::Campaigns, idle::AwakePeers, release::Releases, throttle::Throttle, view::Supporters};
+use self::{
+    campaigns::Campaigns, comparison::DigestChanges, idle::AwakePeers, release::Releases, throttle::Throttle,
+    view::Supporters,
+};
 pub(crate) use self::{
     clock::LeaseClock,
-    comparison::{DigestChanges, list_sleepers},
+    comparison::list_sleepers,
     confirm::Confirmations,
     exchange::SupportExchange,
     given::GivenSupport,
@@ -79,10 +82,6 @@ pub(crate) trait LeasePeer: Driven + Members {
     fn has_requests(&self) -> bool;
     /// Ends the postponement of campaigns, and of the questions that wait with them. Returns whether there was one.
     fn resume_campaigns(&mut self, now: Instant) -> bool;
-    /// Returns the term in which this leader's follower on a store has no election timer.
-    fn relied_on_by(&self, store: StoreId) -> Option<Term>;
-    /// Takes the news that a store does not list this peer, which fortifies no leader there. Returns whether the peer has woken.
-    fn on_unlisted(&mut self, now: Instant, store: StoreId) -> bool;
     /// Adds the region's report to placement, if it has changed.
     fn report_changes(&mut self, now: Instant, changes: &mut LeadChanges);
     /// Frees the memory that a sleeping peer does not need: buffers for future work, and hints that its log confirms.
@@ -92,7 +91,7 @@ pub(crate) trait LeasePeer: Driven + Members {
 /// A raft worker's state for the support of all its peers.
 #[derive(Default)]
 pub(crate) struct Support {
-    pub(crate) digests: DigestChanges,
+    digests: DigestChanges,
     pub(crate) campaigns: Campaigns,
     releases: Releases,
     awake: AwakePeers,

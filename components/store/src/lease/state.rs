@@ -53,7 +53,7 @@ impl FortifyState {
     }
 
     /// Returns the term in which a peer on this store fortifies this one.
-    pub(crate) fn fortified_from(&self, store: StoreId) -> Option<Term> {
+    pub(super) fn fortified_from(&self, store: StoreId) -> Option<Term> {
         let FortifyState::Leading(leading) = self else { return None };
         leading.fortifying_stores().any(|other| other == store).then_some(leading.term)
     }

@@ -36,9 +36,9 @@ pub(crate) enum LivenessMail {
     HandsOverWhenSlow(bool),
     /// The settings want leaders in this place.
     Preference(LeaderPreference),
-    /// Peers of a raft worker have fallen asleep, or have woken.
+    /// Fortifications of the peers of a raft worker have begun or ended.
     Slept(Vec<(StoreId, SleepChange)>),
-    /// From another store: a digest of the regions that sleep there, led there, by this store's agreement.
+    /// From another store: a digest of the regions that are led there, and whose followers here fortify them.
     Digest { from: StoreId, digest: SleepDigest },
     /// Another store asks for the list behind this store's digest.
     Compare { from: StoreId },
@@ -56,8 +56,8 @@ pub enum Unreachable {
 /// The change of a pair's digests.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct SleepChange {
-    /// Of the sleeping regions that are led here.
+    /// Of the regions that are led here.
     pub(crate) leading: SleepDigest,
-    /// Of the sleeping regions that are led there.
+    /// Of the regions that are led there.
     pub(crate) following: SleepDigest,
 }

@@ -11,7 +11,7 @@ use crate::{
         fitness::{LeaderPreference, Unfitness},
         other::OtherHealth,
     },
-    message::{Follower, ReleaseStep, SleepMessage, StoreMessage},
+    message::{Follower, ReleaseStep, SleeperList, StoreMessage},
     request::{Admitted, PendingRead, admin::Compaction},
 };
 
@@ -41,8 +41,8 @@ pub(crate) enum RaftMail {
     Preference(LeaderPreference),
     /// Liveness asks whether the worker is at work. The worker answers with the same number.
     Pulse(u64),
-    /// From another store, about regions that sleep.
-    Sleep(StoreId, SleepMessage),
+    /// Another store's answer to a digest that differs.
+    Sleepers(StoreId, SleeperList),
     /// From another store, about followers that fortify a leader.
     Release(StoreId, ReleaseStep, Vec<Follower>),
     /// A client has taken this region's follower for its leader.

@@ -5,7 +5,7 @@
 mod barrier;
 mod dead_rows;
 mod link;
-pub(crate) mod sleep;
+mod sleep;
 mod snapshot;
 mod support;
 
@@ -18,7 +18,7 @@ pub use self::{
     barrier::{BarrierId, BarrierMessage, BarrierRequest, BarrierResponse},
     dead_rows::{DeadKind, DeadRows},
     link::{Lane, LinkReport, Probe},
-    sleep::{Section, SleepDigest, SleepMessage, SleepOffer, Sleeper, SleeperList},
+    sleep::{Section, SleepDigest, SleepMessage, Sleeper, SleeperList},
     snapshot::{SnapshotAck, SnapshotChunk, SnapshotHeader, SnapshotMessage, SnapshotStatus},
     support::{Confirmation, Follower, Question, ReleaseStep, SupportEpoch, SupportMessage, SupportRequest},
 };
@@ -36,7 +36,7 @@ pub enum StoreMessage {
     Placement(PlacementMessage),
     /// Asks or tells whether a peer still belongs to its region.
     Membership(MembershipMessage),
-    /// About regions that sleep.
+    /// Compares the followers that have no election timer.
     Sleep(SleepMessage),
     /// About the promises on which leases rest.
     Support(SupportMessage),

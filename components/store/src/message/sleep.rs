@@ -1,7 +1,7 @@
-//! The messages between stores about regions that sleep (docs/internals/life-of-a-sleep.md). Each message is about many regions:
-//! a pair of stores never exchanges one message a region.
+//! The messages by which two stores compare the *sleepers* between them: the followers that fortify their leaders, and so have
+//! no election timer (`lease/comparison.rs`). Each message is about many regions.
 
-use types::{Incarnation, Index, PeerId, RegionId, Term};
+use types::{RegionId, Term};
 
 use crate::limits::SLEEP_ITEMS_MAX;
 
@@ -9,49 +9,15 @@ use crate::limits::SLEEP_ITEMS_MAX;
 /// peers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SleepMessage {
-    /// Leader to follower: these regions can sleep, if the follower has the same log.
-    Offer {
-        /// The sender's. The contract ends with this run.
-        incarnation: Incarnation,
-        offers: Vec<SleepOffer>,
-    },
-    /// Follower to leader: the follower's peers sleep now.
-    Agreed {
-        /// The receiver's, as in the offer.
-        leader_incarnation: Incarnation,
-        /// The sender's. An agreement of an earlier run is void.
-        follower_incarnation: Incarnation,
-        offers: Vec<SleepOffer>,
-    },
-    /// Follower to leader: the follower's peers are awake, and the leader has to wake, too.
-    Wake(Vec<Sleeper>),
-    /// Leader to follower, in answer to a wake request: this store leads none of these regions in that term.
-    NotLed(Vec<Sleeper>),
-    /// Leader to follower: a digest of the regions that sleep and are led here, by the follower's agreement.
+    /// Leader to follower: a digest of the sleepers.
     Digest(SleepDigest),
-    /// Follower to leader: the digest differs from the regions that sleep on the follower's store. The leader answers
-    /// with lists.
+    /// Follower to leader: the digest differs from that of the follower's store. The leader answers with lists.
     Compare,
     /// Leader to follower: a section of the list behind the digest.
     Sleepers(SleeperList),
 }
 
-/// A contract, as one store offers it to another.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct SleepOffer {
-    pub region_id: RegionId,
-    pub leader: PeerId,
-    /// The peer on the other store.
-    pub follower: PeerId,
-    /// The leader's term.
-    pub term: Term,
-    /// The end of every peer's log, all of which is committed.
-    pub last_index: Index,
-    /// Names the offer: each offer of a region has another number. Never zero.
-    pub number: u64,
-}
-
-/// A region that sleeps, or has to wake, in this term.
+/// A region whose follower fortifies the leader of this term.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Sleeper {
     pub region_id: RegionId,

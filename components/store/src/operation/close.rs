@@ -38,12 +38,7 @@ pub(super) fn on_close(host: &mut Host<'_, impl Peers>, region_id: RegionId, clo
 }
 
 /// Lets a peer leave: it has applied everything that its successor needs.
-pub(super) fn close_peer(
-    host: &mut Host<'_, impl Peers>,
-    now: Instant,
-    region_id: RegionId,
-    closing: &Closing,
-) {
+pub(super) fn close_peer(host: &mut Host<'_, impl Peers>, region_id: RegionId, closing: &Closing) {
     let Some(mut peer) = host.peers.remove(&region_id) else { return };
     assert!(
         !peer.is_quarantined() || closing.behind.is_none(),
@@ -64,7 +59,7 @@ pub(super) fn close_peer(
         }
         None => peer.fail_all(),
     }
-    host.peers.retire(now, &mut peer);
+    host.peers.retire(&mut peer);
     host.lifecycle.without_data.remove(&region_id);
     host.lifecycle.endings.insert(region_id, peer.me().id);
     close_applier(host, region_id, closing.closed_by);

@@ -40,7 +40,6 @@ pub(crate) trait Context: Replica + Members {
     fn force_leader(&mut self, now: Instant, lost: &[PeerId]) -> raft::Result<()>;
     /// Commits the log up to `index` without a leader. Returns false if the log ends before it.
     fn conclude(&mut self, now: Instant, index: Index) -> bool;
-    fn wake(&mut self, now: Instant);
     /// Shows Raft a snapshot whose data is staged on this store.
     fn offer_snapshot(&mut self, now: Instant, header: &SnapshotHeader);
     /// Keeps Raft from accepting the offered snapshot later.

@@ -39,7 +39,7 @@ pub(crate) trait Peers {
     fn touch(&mut self, region_id: RegionId);
     fn remove(&mut self, region_id: &RegionId) -> Option<Self::Peer>;
     /// Ends the leadership and the lease of a peer that was taken out.
-    fn retire(&mut self, now: Instant, peer: &mut Self::Peer);
+    fn retire(&mut self, peer: &mut Self::Peer);
     /// Notes that the replicas of a region differ.
     fn note_dispute(&mut self, region_id: RegionId, out: &mut RoundOutput);
     /// Reports that this store knows no leader of the placement group.

@@ -1,10 +1,9 @@
-//! The changes that [leases](crate::lease) and the [old sleep protocol](crate::compat) may make to a peer.
+//! The changes that [leases](crate::lease) may make to a peer.
 
-use types::{Instant, PeerId, StoreId, Term};
+use types::{Instant, PeerId};
 
 use super::Peer;
 use crate::{
-    compat::{self, Sleep, SleepPeer},
     lease::{FortifyState, IdleState, LeasePeer},
     message::RaftEnvelope,
     operation::Context,
@@ -46,14 +45,6 @@ impl LeasePeer for Peer {
         was_postponed
     }
 
-    fn relied_on_by(&self, store: StoreId) -> Option<Term> {
-        self.fortify.fortified_from(store).or_else(|| self.compat.agreed_by(store))
-    }
-
-    fn on_unlisted(&mut self, now: Instant, store: StoreId) -> bool {
-        compat::wake_if_led_on(self, now, store)
-    }
-
     fn report_changes(&mut self, now: Instant, changes: &mut LeadChanges) {
         self.report(now, changes);
     }
@@ -62,7 +53,6 @@ impl LeasePeer for Peer {
         self.log_age.iter_mut().for_each(|age| age.shrink());
         // It has no work: all of them are answered.
         self.requests = None;
-        self.compat.shrink();
         let known = self.group.configurations();
         let is_named =
             |id: PeerId| known.iter().any(|(_, change)| change.peers.iter().any(|peer| peer.id == id));
@@ -80,15 +70,5 @@ impl LeasePeer for Peer {
                 && hints.quarantined.is_empty()
                 && hints.catching_up.is_empty()
         });
-    }
-}
-
-impl SleepPeer for Peer {
-    fn sleep(&self) -> &Sleep {
-        &self.compat
-    }
-
-    fn sleep_mut(&mut self) -> &mut Sleep {
-        &mut self.compat
     }
 }

@@ -30,7 +30,6 @@ use types::{Index, Instant, KeyRange, PeerId, PeerIdentity, Region, RegionId, St
 pub(crate) use self::{compaction::LogRoom, proposals::ProposedCounts};
 use self::{log_age::LogAge, proposals::Proposals, reads::WaitingReads, report::Reported};
 use crate::{
-    compat::Sleep,
     error::{Error, Result},
     health::state::other_stores::AvoidedStores,
     lease::{FortifyState, IdleState},
@@ -80,8 +79,6 @@ pub(crate) struct Peer {
     reported: Option<Box<Reported>>,
     fortify: FortifyState,
     idle: IdleState,
-    /// Sleep by agreement, below cluster version 3.
-    compat: Sleep,
     /// True if the peer is damaged. It keeps a log, and neither applies nor serves.
     is_quarantined: bool,
     /// True while this peer is in the round's list.
@@ -174,7 +171,6 @@ impl Peer {
             reported: None,
             fortify: FortifyState::Free,
             idle: IdleState::Unchecked,
-            compat: Sleep::new(now),
             is_quarantined: false,
             is_touched: false,
             scheduled: Instant::MAX,
@@ -187,19 +183,16 @@ impl Peer {
             || self.requests.as_ref().is_some_and(|requests| !requests.proposals.waiting.is_empty())
     }
 
-    /// Returns the time at which this peer needs a round even without mail; never while it sleeps.
-    pub(crate) fn deadline(&self, sleep_due: Instant) -> Instant {
+    /// Returns the time at which this peer needs a round even without mail.
+    pub(crate) fn deadline(&self) -> Instant {
         if self.is_quarantined {
             return operation::question_due(self).min(self.group.deadline());
-        }
-        if self.compat.is_asleep() && self.group.is_asleep() {
-            return Instant::MAX;
         }
         let question = if self.expects_silence() { Instant::MAX } else { operation::question_due(self) };
         let requests =
             self.requests.as_ref().map_or(Instant::MAX, |requests| requests.deadline(self.region_id));
         let soonest = self.group.deadline().min(self.operations.deadline()).min(requests);
-        soonest.min(question).min(sleep_due)
+        soonest.min(question)
     }
 
     /// Does the work that is due at `now`.
@@ -235,7 +228,7 @@ impl Peer {
             Some(_) => {}
             None if self.believes(now, envelope.from.store_id) => self.note_sender(envelope.from),
             None => {
-                self.refuse_stranger(now, envelope);
+                metrics::counter!(names::RAFT_MESSAGES_REFUSED, "reason" => "stranger").increment(1);
                 return false;
             }
         }
@@ -301,7 +294,6 @@ impl Peer {
 
     pub(crate) fn check_invariants(&self) {
         self.group.check_invariants();
-        assert_eq!(self.group.is_asleep(), self.compat.is_asleep(), "peer and group sleep and wake together");
         assert_eq!(
             self.group.is_fortifying(),
             self.fortify.is_following(),
@@ -318,7 +310,7 @@ impl Peer {
     }
 
     pub(crate) fn is_asleep(&self) -> bool {
-        matches!(self.idle, IdleState::Asleep) || self.compat.is_asleep()
+        matches!(self.idle, IdleState::Asleep)
     }
 
     pub(crate) fn is_touched(&self) -> bool {

@@ -12,7 +12,7 @@ use super::Peer;
 use crate::{
     disk::codec,
     error::{Error, Result},
-    limits::{AWAKE_MIN, CONTACTS_MAX, QUARANTINE_LOG_BYTES_MAX},
+    limits::{CONTACTS_MAX, PEERS_PROBED_FOR, QUARANTINE_LOG_BYTES_MAX},
     message::SnapshotHeader,
     operation::{self, Context, Notes, Operations},
     replica::{LastHeard, Members, Replica},
@@ -47,10 +47,6 @@ impl Context for Peer {
 
     fn conclude(&mut self, now: Instant, index: Index) -> bool {
         self.group.conclude(now, index)
-    }
-
-    fn wake(&mut self, now: Instant) {
-        self.group.wake(now);
     }
 
     fn offer_snapshot(&mut self, now: Instant, header: &SnapshotHeader) {
@@ -112,8 +108,7 @@ impl Context for Peer {
     }
 
     fn probe(&mut self, now: Instant) {
-        self.compat.note_request(now);
-        self.group.probe(now, now + AWAKE_MIN);
+        self.group.probe(now, now + PEERS_PROBED_FOR);
     }
 
     fn transfer_leader(&mut self, now: Instant, to: PeerId) -> raft::Result<()> {
@@ -131,7 +126,7 @@ impl Context for Peer {
     fn expects_silence(&self) -> bool {
         // The leader of a sealed region may be left without the neighbour that was to absorb it.
         let leads_on = self.is_leader() && !self.is_quarantined && !self.operations.is_sealed();
-        leads_on || self.compat.is_asleep() || (self.fortify.is_following() && !self.is_quarantined)
+        leads_on || (self.fortify.is_following() && !self.is_quarantined)
     }
 
     fn fail_all(&mut self) {

@@ -8,7 +8,7 @@ use std::{collections::VecDeque, iter::Peekable, vec};
 use kv::session::ForgottenReset;
 use raft::RaftGroup;
 use types::{
-    Command, Entry, Epoch, Feature, Index, Instant, LogCommand, Outcome, RegionId, Request, WallTime,
+    Command, Entry, Epoch, Index, Instant, LogCommand, Outcome, RegionId, Request, WallTime,
     txn::{Timestamp, TxnCommand},
 };
 
@@ -246,9 +246,6 @@ impl Peer {
         if is_disk_busy {
             return;
         }
-        if !shared.version.get().has(Feature::Support) {
-            self.compat.note_request(now.monotonic);
-        }
         let batch = self.take_batch(now.monotonic, shared);
         let (write_count, size_bytes) = (batch.len(), batch.iter().map(|write| write.size_bytes).sum());
         let mut batch = batch.into_iter().peekable();
@@ -376,7 +373,6 @@ impl Peer {
                     raft::Error::NotLeader
                     | raft::Error::UnknownPeer(_)
                     | raft::Error::ChangeRefused(_)
-                    | raft::Error::Awake(_)
                     | raft::Error::ForceRefused(_)
                     | raft::Error::Malformed(_) => self.not_leader(),
                 };

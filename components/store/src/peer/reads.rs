@@ -59,7 +59,6 @@ impl Peer {
             read.request.responder.reply(Err(Error::ReadIndexNotReady(self.region_id)));
             return;
         }
-        self.compat.note_request(now);
         reads.last_id += 1;
         reads.waiting.insert(reads.last_id, (read, now + READ_INDEX_TIMEOUT));
         self.group.read_index(now, reads.last_id);

@@ -237,7 +237,6 @@ impl Peer {
             }
             operation::on_leadership_lost(self, now);
         }
-        self.compat.stay_awake(now);
     }
 
     fn send(

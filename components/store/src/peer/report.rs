@@ -148,13 +148,6 @@ impl Peer {
     /// Returns the peers that have not been heard for long, and those whose log is far behind, each in order of id. A
     /// new leader still probes for the ends of the other logs; that is no sign of trouble.
     fn troubled_peers(&self, now: Instant, since: Instant, commits: Commits) -> (Vec<PeerId>, Vec<PeerId>) {
-        if let Some(absent) = self.compat.absent_stores() {
-            // A sleeping leader hears no other peer. The peers that are down are those that have not agreed to the
-            // sleep.
-            let is_absent = |id: &PeerId| self.find_store(*id).is_some_and(|store| absent.contains(&store));
-            let down = self.group.configuration().peers().into_iter().filter(is_absent).collect();
-            return (down, Vec::new());
-        }
         let status = self.group.status();
         let others = || status.peers.iter().filter(|peer| peer.id != self.me.id);
         // A leader sleeps beside a peer that lacks entries only if that peer waits, or its store gives no support.

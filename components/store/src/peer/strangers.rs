@@ -14,26 +14,12 @@ use super::Peer;
 use crate::{health::state::other_stores::OtherStores, message::RaftEnvelope, operation::Context};
 
 impl Peer {
-    /// Drops a stranger's message. A sleeping peer wakes for a higher term, to find out whether its leader still leads.
-    pub(super) fn refuse_stranger(&mut self, now: Instant, envelope: &RaftEnvelope) {
-        metrics::counter!(telemetry::names::RAFT_MESSAGES_REFUSED, "reason" => "stranger").increment(1);
-        if self.group.is_asleep() && envelope.message.term > self.group.term() {
-            self.group.wake(now);
-        }
-    }
-
     /// Notes a message that only a leader sends: it shows that the region has this peer.
     pub(super) fn note_contact(&mut self, now: Instant, message: &Message) {
         let is_of_leader = matches!(message.body, MessageBody::Append { .. } | MessageBody::Heartbeat { .. });
         // A peer in quarantine applies no removal and no merge, so it keeps asking.
         if is_of_leader && !self.is_quarantined && message.term >= self.group.term() {
             self.contact.renew(now);
-            // A leader that waits for agreements may fall asleep the next moment: it has not shown itself awake.
-            if !self.group.is_fortifying()
-                && !matches!(message.body, MessageBody::Heartbeat { offers_sleep: true, .. })
-            {
-                self.compat.note_leader(now);
-            }
         }
     }
 
@@ -46,7 +32,7 @@ impl Peer {
     /// link would wake every region again and again.
     pub(crate) fn is_premature(&self, others: &OtherStores, envelope: &RaftEnvelope) -> bool {
         envelope.is_pre_vote()
-            && (self.compat.is_asleep() || self.group.is_fortifying() || self.group.is_quiet())
+            && (self.group.is_fortifying() || self.group.is_quiet())
             && !others.health_of(envelope.from.store_id).is_live
     }
 }

@@ -1,6 +1,6 @@
 //! A peer as the mechanisms that act on it see it.
 //!
-//! A peer holds the state of operations, of leases and of the old sleep protocol, and each of these has to act on the peer. If they
+//! A peer holds the state of operations and of leases, and each of these has to act on the peer. If they
 //! knew the type `Peer`, any of them could change any of its fields. So they lie below it, and see it through traits. [`Replica`] and
 //! [`Members`] have the questions that all may ask, and each mechanism declares the changes that it may make in a trait of its own.
 //! `Peer` is the only implementation, and every call is static.

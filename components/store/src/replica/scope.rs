@@ -16,7 +16,7 @@ pub(crate) trait Driven: Replica {
     fn touch(&mut self, touched: &mut Vec<RegionId>);
 }
 
-/// The part of a raft worker that leases, the hand-over and the old sleep protocol use.
+/// The part of a raft worker that leases and the hand-over use.
 pub(crate) struct Scope<'a, P> {
     pub(crate) shared: &'a Shared,
     pub(crate) others: &'a OtherStores,

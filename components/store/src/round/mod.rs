@@ -24,7 +24,6 @@ pub(crate) use self::disputes::saved_disputes;
 use self::{disputes::Disputes, hold::HeldRegions};
 use crate::{
     admission::waiting::{drop_request, is_awaited},
-    compat::{Event, Sleepers},
     disk::space::Space,
     error::Error,
     health::{
@@ -34,7 +33,7 @@ use crate::{
     lease::{self, LeaseClock, Support},
     limits::TERM_WARNING_INTERVAL,
     mail::{AppliedNotice, LivenessMail, LogTask, RaftMail},
-    message::{RaftEnvelope, SleepMessage, StoreMessage},
+    message::{RaftEnvelope, StoreMessage},
     operation::{self, Context, Lifecycle},
     peer::{Peer, ProposedCounts},
     ports::{LeadChanges, Transport},
@@ -67,8 +66,6 @@ pub(crate) struct RaftWorker {
     lifecycle: Lifecycle,
     /// The times at which peers need a round. Some are out of date, and are skipped.
     timers: BTreeSet<(Instant, RegionId)>,
-    /// The number of peers that were awake when the round began: only they had a timer.
-    awake_count: u32,
     /// Regions with a log that could be truncated, now or later.
     with_log: BTreeSet<RegionId>,
     disputes: Disputes,
@@ -81,8 +78,6 @@ pub(crate) struct RaftWorker {
     timestamp_waits: timestamps::TimestampWaits,
     others: OtherStores,
     support: Support,
-    /// Sleep by agreement, below cluster version 3.
-    compat: Sleepers,
     held: HeldRegions,
     space: Space,
     hand_over: HandOver,
@@ -101,7 +96,6 @@ impl Worker for RaftWorker {
         self.lease_clock.note_wall_lead(now);
         self.time = self.shared.health.time(now.monotonic);
         let now = Now { wall: self.time.wall, ..now };
-        self.awake_count = u32::try_from(self.timers.len()).unwrap_or(u32::MAX);
         // 1. Messages, proposals, completions, timers.
         for mail in mail.drain(..) {
             self.on_mail(now, mail);
@@ -112,7 +106,6 @@ impl Worker for RaftWorker {
         // 2. Propose; Ready → messages, log batch, committed entries.
         let touched = std::mem::take(&mut self.touched);
         self.collect(now, &touched);
-        self.compat.step(now.monotonic, &mut self.support.digests, Event::Collected(scope!(self)));
         // 3. Views of the regions, before a message of this round can leave the store; timers.
         self.publish(now, &touched);
         self.support.send(scope!(self), now.monotonic);
@@ -132,16 +125,10 @@ impl Worker for RaftWorker {
             return Some(Instant::ZERO);
         }
         let timer = self.timers.first().map(|(at, _)| *at);
-        [
-            timer,
-            self.hand_over.deadline(),
-            self.support.deadline(),
-            self.compat.deadline(),
-            self.held.deadline(),
-        ]
-        .into_iter()
-        .flatten()
-        .min()
+        [timer, self.hand_over.deadline(), self.support.deadline(), self.held.deadline()]
+            .into_iter()
+            .flatten()
+            .min()
     }
 }
 
@@ -160,7 +147,6 @@ impl RaftWorker {
             peers: PeerMap::new(),
             lifecycle: Lifecycle::default(),
             timers: BTreeSet::new(),
-            awake_count: 0,
             with_log: BTreeSet::new(),
             disputes: Disputes::default(),
             touched: Vec::new(),
@@ -169,7 +155,6 @@ impl RaftWorker {
             timestamp_waits: timestamps::TimestampWaits::default(),
             others: OtherStores::default(),
             support: Support::default(),
-            compat: Sleepers::default(),
             held: HeldRegions::default(),
             space: Space::Ample,
             hand_over: HandOver::default(),
@@ -215,20 +200,10 @@ impl RaftWorker {
             RaftMail::Pulse(number) => {
                 self.disputes.expire(scope!(self));
                 self.support.campaigns.forget_clients(now.monotonic);
-                let is_at_rest = self.awake_count == 0 && !self.support.has_awake_peers();
+                let is_at_rest = self.timers.is_empty() && !self.support.has_awake_peers();
                 self.shared.router.liveness.send(LivenessMail::Pulse { at: self.at, number, is_at_rest });
             }
-            RaftMail::Sleep(from, SleepMessage::Sleepers(list)) => {
-                self.support.on_list(scope!(self), now.monotonic, from, &list)
-            }
-            RaftMail::Sleep(from, message) => {
-                let scope = scope!(self);
-                self.compat.step(
-                    now.monotonic,
-                    &mut self.support.digests,
-                    Event::Message(scope, from, message),
-                );
-            }
+            RaftMail::Sleepers(from, list) => self.support.on_list(scope!(self), from, &list),
             RaftMail::Release(from, step, followers) => followers
                 .into_iter()
                 .for_each(|it| self.support.on_release(scope!(self), now.monotonic, from, step, it)),
@@ -409,22 +384,16 @@ impl RaftWorker {
     fn collect(&mut self, now: Now, touched: &[RegionId]) {
         metrics::counter!(names::RAFT_ROUNDS).increment(1);
         metrics::counter!(names::RAFT_ROUND_REGIONS).increment(touched.len() as u64);
-        let event: Event<'_, '_, Peer> =
-            Event::Collecting { shared: &self.shared, awake_count: self.awake_count };
-        self.compat.step(now.monotonic, &mut self.support.digests, event);
         self.out.expect(touched.len());
         let mut proposed = ProposedCounts::default();
         let mut ready = raft::Ready::default();
         for region_id in touched {
             let Some(peer) = self.peers.get_mut(region_id) else { continue };
-            self.compat.step(now.monotonic, &mut self.support.digests, Event::Visiting(peer));
             if !self.held.keeps(now.monotonic, peer) {
                 peer.propose_waiting(now, &self.shared, &mut proposed);
             }
             peer.collect_ready(now, &self.shared, &self.others, &mut ready, &mut self.out);
             peer.note_log(&mut self.with_log);
-            let event = Event::Visited(peer, &self.others, &self.shared);
-            self.compat.step(now.monotonic, &mut self.support.digests, event);
             self.support.settle(now.monotonic, peer, &self.others, &self.shared);
         }
         proposed.publish();
@@ -442,7 +411,7 @@ impl RaftWorker {
                 continue;
             }
             peer.report(now.monotonic, &mut self.leadership_changes);
-            peer.schedule(peer.deadline(self.compat.deadline_of(peer)), &mut self.timers);
+            peer.schedule(peer.deadline(), &mut self.timers);
         }
         ended
             .into_iter()

@@ -6,7 +6,6 @@ use types::{Instant, PeerId, RegionId};
 
 use super::{RaftWorker, ReportedLeader, disputes::Disputes};
 use crate::{
-    compat::{Event, Sleepers},
     health::state::other_stores::AvoidedStores,
     lease::Support,
     operation::{Host, Peers},
@@ -24,7 +23,6 @@ struct HostedPeers<'a> {
     priority: i32,
     avoided: &'a Arc<AvoidedStores>,
     support: &'a mut Support,
-    compat: &'a mut Sleepers,
     disputes: &'a mut Disputes,
     leadership_changes: &'a mut LeadChanges,
     placement_leader: &'a mut ReportedLeader,
@@ -37,7 +35,6 @@ impl RaftWorker {
             peers,
             touched,
             support,
-            compat,
             disputes,
             leadership_changes,
             placement_leader,
@@ -51,7 +48,6 @@ impl RaftWorker {
             priority,
             avoided,
             support,
-            compat,
             disputes,
             leadership_changes,
             placement_leader,
@@ -100,10 +96,9 @@ impl Peers for HostedPeers<'_> {
         self.peers.remove(region_id)
     }
 
-    fn retire(&mut self, now: Instant, peer: &mut Peer) {
+    fn retire(&mut self, peer: &mut Peer) {
         peer.report_lost_leadership(self.leadership_changes);
         self.support.remove(peer);
-        self.compat.step(now, &mut self.support.digests, Event::Retired(peer));
     }
 
     fn note_dispute(&mut self, region_id: RegionId, out: &mut RoundOutput) {

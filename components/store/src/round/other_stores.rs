@@ -6,7 +6,6 @@ use types::{Instant, StoreId};
 
 use super::{RaftWorker, scope};
 use crate::{
-    compat,
     health::state::{fitness::Reason, other::OtherHealth, other_stores::AvoidedStores},
     lease,
     replica::{Driven, Replica},
@@ -34,8 +33,6 @@ impl RaftWorker {
             lease::note_receiving(&self.shared, now, store);
         }
         self.support.follow_refusal(scope!(self), now, store, before);
-        let event = compat::Event::Health { scope: scope!(self), store, before, is_restarted };
-        self.compat.step(now, &mut self.support.digests, event);
         self.support.on_support_changed(scope!(self), now, store, before);
     }
 

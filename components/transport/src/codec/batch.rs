@@ -54,7 +54,6 @@ impl Batch {
 
     /// Adds a message, if it has a compact form and fits the others. Returns whether it has.
     pub(crate) fn add(&mut self, message: &StoreMessage) -> bool {
-        // Only a cluster of version 3 has epochs, and so knows batches.
         let StoreMessage::Raft(RaftEnvelope {
             region_id,
             from,
@@ -72,9 +71,8 @@ impl Batch {
         let (kind, echo, index) = match *body {
             MessageBody::Append { echo, commit, .. } => (APPEND, echo, commit),
             MessageBody::AppendAccepted { echo, match_index } => (ACCEPTED, echo, match_index),
-            MessageBody::Heartbeat { echo, commit, offers_sleep: false } => (HEARTBEAT, echo, commit),
-            MessageBody::Heartbeat { .. }
-            | MessageBody::HeartbeatResponse { .. }
+            MessageBody::Heartbeat { echo, commit } => (HEARTBEAT, echo, commit),
+            MessageBody::HeartbeatResponse { .. }
             | MessageBody::AppendRejected { .. }
             | MessageBody::VoteRequest { .. }
             | MessageBody::VoteResponse { .. }
@@ -185,7 +183,7 @@ impl Items<'_> {
                 Ok(MessageBody::Append { prev, entries, commit: index, echo })
             }
             ACCEPTED => Ok(MessageBody::AppendAccepted { match_index: index, echo }),
-            HEARTBEAT => Ok(MessageBody::Heartbeat { commit: index, echo, offers_sleep: false }),
+            HEARTBEAT => Ok(MessageBody::Heartbeat { commit: index, echo }),
             _ => Err(MALFORMED),
         }
     }

@@ -204,14 +204,6 @@ pub(crate) fn decode(message: wire::StoreMessage) -> Result<StoreMessage> {
             peer_id: PeerId(non_zero(removed.peer_id, "MembershipRemoved", "peer_id")?),
             region: required(removed.region, "MembershipRemoved", "region")?.try_into()?,
         }),
-        Body::SleepOffers(offers) => StoreMessage::Sleep(sleep::decode_offers(offers)?),
-        Body::SleepAgreed(agreed) => StoreMessage::Sleep(sleep::decode_agreed(agreed)?),
-        Body::SleepWake(wake) => {
-            StoreMessage::Sleep(SleepMessage::Wake(sleep::decode_sleepers(wake.regions)?))
-        }
-        Body::SleepNotLed(not_led) => {
-            StoreMessage::Sleep(SleepMessage::NotLed(sleep::decode_sleepers(not_led.regions)?))
-        }
         Body::SleepDigest(digest) => StoreMessage::Sleep(sleep::decode_digest(digest)),
         Body::SleepCompare(wire::SleepCompare {}) => StoreMessage::Sleep(SleepMessage::Compare),
         Body::SleeperList(list) => StoreMessage::Sleep(sleep::decode_list(list)?),
@@ -424,7 +416,7 @@ mod tests {
     use bytes::Bytes;
     use proto::{Message as _, size::is_excessive};
     use raft::{Echo, Message};
-    use store::Sleeper;
+    use store::{Section, Sleeper, SleeperList};
     use types::{
         Chain, ConfigurationChange, EntryKind, Epoch, Index, Instant, KeyRange, LogPosition, PeerRole,
         StoreId,
@@ -562,10 +554,13 @@ mod tests {
             let smallest = Entry { payload: Bytes::new(), ..entries[0].clone() };
             *entries = vec![smallest; FRAME_BYTES_MAX / ITEM_OVERHEAD_BYTES];
         }
-        let sleepers = SleepMessage::Wake(vec![
-            Sleeper { region_id: RegionId(2), term: Term(3) };
-            FRAME_BYTES_MAX / ITEM_OVERHEAD_BYTES
-        ]);
+        let sleepers = SleepMessage::Sleepers(SleeperList {
+            section: Section { first: RegionId(0), last: RegionId(9), at: 0, count: 1 },
+            sleepers: vec![
+                Sleeper { region_id: RegionId(2), term: Term(3) };
+                FRAME_BYTES_MAX / ITEM_OVERHEAD_BYTES
+            ],
+        });
         let mut frames = vec![vec![StoreMessage::Raft(envelope)], vec![StoreMessage::Sleep(sleepers)]];
         let full = |message: StoreMessage| {
             let count = FRAME_BYTES_MAX / size_of(&message);

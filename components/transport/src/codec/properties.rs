@@ -56,7 +56,7 @@ fn body(term: Term) -> impl Strategy<Value = MessageBody> {
                 0 => MessageBody::Append { prev, entries: entries.collect(), commit: last_index, echo },
                 1 => MessageBody::AppendAccepted { match_index: index, echo },
                 2 => MessageBody::AppendRejected { prev_index: index, last_index, hint: prev, echo },
-                3 => MessageBody::Heartbeat { commit: index, echo, offers_sleep: one },
+                3 => MessageBody::Heartbeat { commit: index, echo },
                 4 => MessageBody::HeartbeatResponse { echo, last_index },
                 5 => MessageBody::VoteRequest {
                     is_pre_vote: one,

@@ -350,27 +350,6 @@ fn who_begins_after_the_leaders_first_entry_gets_it_at_once() {
     assert!(first.settle().is_empty() && moved.settle().is_empty());
 }
 
-/// Timeouts begin anew after a sleep, both for the leader and for its followers.
-#[test]
-fn who_wakes_begins_to_wait_anew() {
-    let mut leader = Solo::leader(&[1, 2, 3], &[1]);
-    leader.wait(60_000);
-    leader.group.wake(leader.now);
-    assert_eq!(leader.tick().len(), 2, "it says so to both");
-    leader.wait(599);
-    leader.tick();
-    assert_eq!(leader.group.role(), Role::Leader);
-    let mut follower = Solo::new(1, disk(&[1, 2, 3], &[1], 1));
-    follower.step(2, 1, heartbeat());
-    follower.wait(60_000);
-    follower.group.wake(follower.now);
-    follower.wait(599);
-    assert!(follower.tick().is_empty());
-    assert_eq!(follower.group.leader(), Some(PeerId(2)));
-    follower.wait(601);
-    assert_eq!(follower.tick().len(), 2);
-}
-
 /// A peer of low priority waits longer, but can still be elected.
 #[test]
 fn priority_delays_and_never_blocks() {

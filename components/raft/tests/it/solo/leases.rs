@@ -128,7 +128,7 @@ fn an_echo_from_the_future_is_refused() {
 fn an_answer_to_an_earlier_term_brings_no_echo_back() {
     let mut solo = Solo::new(1, disk(&[1, 2, 3], &[1], 2));
     let echo = Echo { nonce: 1, sent_at: Instant::from_millis(5) };
-    let heartbeat = MessageBody::Heartbeat { commit: Index(1), echo, offers_sleep: false };
+    let heartbeat = MessageBody::Heartbeat { commit: Index(1), echo };
     for question in [heartbeat, append(first_position(), &[], 1)] {
         let sent = solo.step(2, 1, question);
         let body = MessageBody::HeartbeatResponse { echo: Echo::default(), last_index: Index(2) };

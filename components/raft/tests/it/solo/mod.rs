@@ -193,7 +193,7 @@ pub(crate) fn append(prev: LogPosition, entries: &[Entry], commit: u64) -> Messa
 }
 
 pub(crate) fn heartbeat() -> MessageBody {
-    MessageBody::Heartbeat { commit: Index(0), echo: Echo::default(), offers_sleep: false }
+    MessageBody::Heartbeat { commit: Index(0), echo: Echo::default() }
 }
 
 pub(crate) fn vote_request(is_pre_vote: bool, is_forced: bool, last: LogPosition) -> MessageBody {

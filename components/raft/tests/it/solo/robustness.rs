@@ -1,7 +1,7 @@
 //! Messages that cannot be valid.
 
 use bytes::Bytes;
-use raft::{Echo, Message, MessageBody, SleepContract, SnapshotMeta, SnapshotOutcome};
+use raft::{Echo, Message, MessageBody, SnapshotMeta, SnapshotOutcome};
 use types::{Chain, Entry, EntryKind, Index, Instant, LogPosition, PeerId, Term};
 
 use super::{Solo, disk};
@@ -68,11 +68,7 @@ impl Dice {
                 hint: prev,
                 echo: self.echo(),
             },
-            5 => MessageBody::Heartbeat {
-                commit: Index(self.number()),
-                echo: self.echo(),
-                offers_sleep: false,
-            },
+            5 => MessageBody::Heartbeat { commit: Index(self.number()), echo: self.echo() },
             6 => MessageBody::HeartbeatResponse { echo: self.echo(), last_index: Index(self.number()) },
             7 => MessageBody::VoteRequest {
                 is_pre_vote: self.roll(2) == 0,
@@ -139,11 +135,7 @@ fn call_something(solo: &mut Solo, dice: &mut Dice) {
         0 => drop(solo.group.transfer_leader(now, peer)),
         1 => drop(solo.group.abort_change(now)),
         2 => drop(solo.group.force_leader(now, &[PeerId(2), peer], 1)),
-        3 => {
-            let last_index = solo.group.last().index;
-            drop(solo.group.sleep(SleepContract { term: solo.group.term(), last_index }));
-        }
-        4 => solo.group.wake(now),
+        3 | 4 => solo.group.shrink(),
         5 => solo.group.quorum_lost(now),
         6 => solo.group.report_snapshot(now, peer, SnapshotOutcome::Sent(Index(dice.number()))),
         7 => {

@@ -149,7 +149,7 @@ impl Liveness {
         self.parts.witnesses.excuse(|id| !stores.contains(&id));
         let gone: Vec<_> = self.stores.keys().filter(|id| !stores.contains(id)).copied().collect();
         for id in gone {
-            // No peer may sleep by an agreement with a store whose heartbeats are ignored.
+            // No peer may rely on a store whose heartbeats are ignored.
             if let Some(store) = self.stores.get_mut(&id) {
                 store.suspect(now);
                 store.is_member = false;

@@ -18,7 +18,7 @@ use crate::{
     },
     lease::GivenSupport,
     limits::{STORE_HEARTBEATS_TO_TRUST_MAX, STORE_HEARTBEATS_TO_TRUST_MIN, SUSPECT_AFTER, TRUSTED_AFTER},
-    message::{StoreHeartbeat, SupportEpoch, SupportMessage, sleep::SleepDigest},
+    message::{SleepDigest, StoreHeartbeat, SupportEpoch, SupportMessage},
 };
 
 /// The other side of a pair of stores.
@@ -39,9 +39,9 @@ pub(super) struct OtherStore {
     heartbeats_to_trust: u32,
     /// The last report to the raft workers.
     reported: Option<OtherHealth>,
-    /// A digest of the regions that sleep and are led here, by its agreement.
+    /// A digest of the regions that are led here, and whose followers there fortify them.
     pub(super) leading: SleepDigest,
-    /// A digest of the regions that sleep here and are led there.
+    /// A digest of the regions that are led there, and whose followers here fortify them.
     pub(super) following: SleepDigest,
     pub(super) next_digest: Instant,
     pub(super) clock: HeardClock,

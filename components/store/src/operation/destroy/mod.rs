@@ -65,7 +65,7 @@ pub(super) fn step(host: &mut Host<'_, impl Peers>, now: Instant, region_id: Reg
             responder.reply(Ok(()));
         }
         // These mark the peer as removed, and so does its own log. The applier finishes a snapshot or a command.
-        DestroyStage::Idle => begin_end(host, now, region_id),
+        DestroyStage::Idle => begin_end(host, region_id),
         // The applier finishes the entries that it has, and upkeep copies the data to the trash.
         DestroyStage::Copied(RemovedPeer { peer_id, range, .. }) => {
             record_end(host, region_id, peer_id, Some(range));
@@ -76,10 +76,10 @@ pub(super) fn step(host: &mut Host<'_, impl Peers>, now: Instant, region_id: Reg
 }
 
 /// Ends a peer that was removed and has nothing under way.
-fn begin_end(host: &mut Host<'_, impl Peers>, now: Instant, region_id: RegionId) {
+fn begin_end(host: &mut Host<'_, impl Peers>, region_id: RegionId) {
     let Some(peer) = host.peers.get_mut(&region_id) else { return };
     if let Some(closing) = peer.state_mut().closing.take() {
-        return close::close_peer(host, now, region_id, &closing);
+        return close::close_peer(host, region_id, &closing);
     }
     let is_empty = membership::is_empty_peer(peer);
     if !is_empty && !host.shared.directory.begin_change(region_id) {
@@ -88,7 +88,7 @@ fn begin_end(host: &mut Host<'_, impl Peers>, now: Instant, region_id: RegionId)
     }
     let Some(mut peer) = host.peers.remove(&region_id) else { return };
     peer.fail_all();
-    host.peers.retire(now, &mut peer);
+    host.peers.retire(&mut peer);
     host.lifecycle.without_data.remove(&region_id);
     let peer_id = peer.me().id;
     if is_empty {

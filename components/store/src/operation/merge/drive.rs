@@ -98,9 +98,6 @@ pub(super) fn start(
     if source.epoch != merge.source_epoch {
         return responder.reply(Err(Error::EpochNotMatch { current: vec![(*source).clone()] }));
     }
-    if peer.group().is_asleep() {
-        peer.wake(now);
-    }
     let step = MergeStep::Hold { epoch: merge.epoch, source: (*source).clone() };
     let command = MergeCommand { change_id: merge.change_id, step };
     // A fortified leader may have begun to probe its peers only now.
@@ -270,10 +267,6 @@ pub(super) fn on_freeze_wanted(peer: &mut impl Context, now: Instant, request: F
     let is_current = peer.region().is_some_and(|region| region.epoch == request.epoch);
     if !is_current || !peer.is_leader() || peer.state().merge.drive.is_some() {
         return;
-    }
-    if peer.group().is_asleep() {
-        // The next request finds out which peers answer.
-        return peer.wake(now);
     }
     peer.probe(now);
     if request.is_late {
