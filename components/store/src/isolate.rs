@@ -2,11 +2,10 @@
 
 use std::fmt::Display;
 
-use types::{Feature, PeerRole, RegionId};
+use types::{PeerRole, RegionId};
 
 use crate::{
     damage::{Damage, is_damage},
-    disk::version::ActiveVersion,
     mail::{Isolation, OperationMail},
     router::Router,
     shared::{Shared, parts},
@@ -16,7 +15,6 @@ use crate::{
 parts! {
     damage: Damage,
     router: Router,
-    version: ActiveVersion,
     views: Views,
 }
 
@@ -45,8 +43,10 @@ impl Isolator {
             // Reads end at once. The raft worker follows with its next round.
             has_others.then(|| (view.peer.id, std::mem::replace(&mut view.is_quarantined, true)))
         };
-        let view = self.0.views.find(region_id).filter(|_| self.0.version.get().has(Feature::Scrub));
-        let Some((peer_id, is_known)) = view.and_then(|view| view.update(enter)) else { return false };
+        let Some((peer_id, is_known)) = self.0.views.find(region_id).and_then(|view| view.update(enter))
+        else {
+            return false;
+        };
         if !is_known {
             self.0.damage.keep_error(error);
             let region = region_id.0;

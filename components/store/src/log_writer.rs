@@ -12,7 +12,6 @@ use types::{Instant, RegionId, batch::append};
 
 use crate::{
     damage::Damage,
-    disk::version::ActiveVersion,
     health::state::{own::OwnHealth, witness::Witnesses},
     mail::{LogTask, RaftMail},
     outbox::Outbox,
@@ -33,7 +32,6 @@ parts! {
     log: dyn LogEngine,
     router: Router,
     stages: Stages,
-    version: ActiveVersion,
     witnesses: Witnesses,
 }
 
@@ -59,8 +57,7 @@ impl Worker for LogWriter {
         let mut joined = join(mail);
         // 1. One write, one fsync.
         if !joined.batch.is_empty() {
-            let witnesses =
-                self.parts.witnesses.if_active(self.parts.version.get()).filter(|_| joined.is_synced);
+            let witnesses = joined.is_synced.then_some(&self.parts.witnesses);
             joined.batch.local_rows.extend(witnesses.map(|it| it.next_row()));
             let result = self.parts.log.write(&joined.batch, joined.is_synced);
             if self.parts.damage.or_fatal("write the log", result).is_none() {

@@ -111,11 +111,7 @@ fn await_witnesses(shared: &Shared, peers: &[Peer]) -> Result<(), OpenError> {
     let members =
         peers.iter().filter_map(|peer| peer.group().configurations().last()).flat_map(|(_, it)| &it.peers);
     let mut awaited: BTreeSet<_> = members.map(|peer| peer.store_id).collect();
-    awaited.retain(|id| {
-        shared.witnesses.if_active(shared.version.get()).is_some()
-            && *id != shared.ident.store_id
-            && !shared.fence.is_lost(*id)
-    });
+    awaited.retain(|id| *id != shared.ident.store_id && !shared.fence.is_lost(*id));
     let own = SyncMark { incarnation: shared.ident.incarnation, count: 0, nonce: shared.config.seed };
     shared.witnesses.start(&*shared.log, shared.clock.monotonic(), own, awaited)
 }

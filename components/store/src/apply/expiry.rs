@@ -9,7 +9,6 @@ use types::{Instant, RegionId, WallTime};
 use super::{Applier, ApplyWorker};
 use crate::{
     error::Result,
-    health::state::own::removal_time,
     limits::{EXPIRY_LOOK_INTERVAL, EXPIRY_LOOK_REGIONS_MAX},
     mail::RemoverMail,
     size::SizeEstimate,
@@ -48,7 +47,7 @@ impl ApplyWorker {
             return;
         }
         searches.next_look = self.now + EXPIRY_LOOK_INTERVAL;
-        let Some(expired_by) = removal_time(self.now, &self.parts.health, &self.parts.version) else {
+        let Some(expired_by) = self.parts.health.settled_time(self.now) else {
             return;
         };
         let mut regions = self.regions.range_mut(searches.next_region..);

@@ -17,7 +17,7 @@ use bytes::Bytes;
 use kv::txn::find_holder;
 use telemetry::names;
 use types::{
-    Command, Feature, Instant, RegionId,
+    Command, Instant, RegionId,
     txn::{KeyError, KeyWait, LockKeys, Locking, Timestamp, TxnCommand, TxnOutcome, Wait, WaitVerdict},
 };
 
@@ -120,9 +120,7 @@ impl Waits {
         );
         if reported.is_some() {
             let mailbox = Arc::clone(&parts.router.apply[parts.router.apply_at(region_id)]);
-            let key =
-                if parts.version.get().has(Feature::WaitChains) { place.1.clone() } else { Bytes::new() };
-            let wait = KeyWait { waiter: start_ts, holder: wait.holder, key };
+            let wait = KeyWait { waiter: start_ts, holder: wait.holder, key: place.1.clone() };
             let on_answer = move |verdict: Result<WaitVerdict>| {
                 let deadlock = verdict.ok().filter(|verdict| verdict.is_deadlock);
                 mailbox.send_all(deadlock.map(|verdict| ApplyMail::Deadlock(Box::new(place), verdict.chain)))

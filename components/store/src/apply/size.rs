@@ -41,7 +41,7 @@ impl PostponedCounts {
     /// Begins a count of the region if one is due, and remembers the region if one will be.
     pub(super) fn count_or_postpone(&mut self, now: Instant, applier: &mut Applier, parts: &Parts) {
         let region_id = applier.region.id;
-        if applier.begin_counting(now, parts.split_limit.get(parts.version.get())) {
+        if applier.begin_counting(now, parts.split_limit.get()) {
             parts.router.sizer.send(SizeMail::Measure(region_id));
         } else if applier.state.size.is_vague()
             && region_id != RegionId::PLACEMENT
@@ -166,7 +166,7 @@ impl ApplyWorker {
             sizing.counting.end();
         }
         let Some(measured) = measured else { return };
-        let split_keys = applier.on_measured(*measured, self.parts.split_limit.get(self.parts.version.get()));
+        let split_keys = applier.on_measured(*measured, self.parts.split_limit.get());
         // The end of the round writes the new size into the row and the view.
         self.effects.dirty.insert(region_id);
         let Some(split_keys) = split_keys else { return };

@@ -10,7 +10,6 @@ use types::{Feature, Instant, RegionId, WallTime};
 
 use super::{Applier, ApplyWorker, Parts};
 use crate::{
-    health::state::own::removal_time,
     limits::{
         TIMETABLE_BYTES_MIN, TIMETABLE_LEAD_MS, TIMETABLE_LEDGER_PART, TIMETABLE_LOOK_INTERVAL,
         TIMETABLE_LOOK_INTERVAL_BEHIND, TIMETABLE_REMOVALS_MAX,
@@ -35,7 +34,7 @@ impl ApplyWorker {
             return;
         }
         let (now, parts, searches) = (self.now, &self.parts, &mut self.searches);
-        let expired_by = removal_time(now, &parts.health, &parts.version);
+        let expired_by = parts.health.settled_time(now);
         let all_bytes =
             usize::try_from(parts.ledger.limit_bytes() / TIMETABLE_LEDGER_PART).unwrap_or(usize::MAX);
         let large_count = std::mem::take(&mut searches.large_timetable_count);

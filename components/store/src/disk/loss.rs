@@ -3,9 +3,9 @@
 use bytes::Bytes;
 use engine::{LogBatch, LogEngine};
 use kv::{keys, rows::RegionRows};
-use types::{Feature, PeerId, PeerRole, Region};
+use types::{PeerId, PeerRole, Region};
 
-use super::{codec::RegionRow, version};
+use super::codec::RegionRow;
 
 /// The local rows of lost engine keys. The first key and the end follow, and the value is the length of the first key.
 pub(crate) const LOSS_PREFIX: &[u8] = b"quarantine-keys:";
@@ -44,11 +44,8 @@ impl Holdings {
         let is_lost = |start_key: &[u8], end_key: &[u8]| {
             lost.iter().any(|(start, end)| **start < *end_key && *start_key < **end)
         };
-        let failed = |error: engine::Error| error.to_string();
         if lost.is_empty() {
             return Ok(());
-        } else if !version::saved(log).map_err(failed)?.has(Feature::Scrub) {
-            return Err("a repair needs cluster version 2".to_owned());
         } else if keys::OWN_RANGES.iter().any(|[start_key, end_key]| is_lost(start_key, end_key)) {
             return Err(
                 "the corruption may have destroyed the rows in which the store describes its replicas"
@@ -75,6 +72,6 @@ impl Holdings {
             )
         };
         log.write(&LogBatch { local_rows: lost.iter().map(row).collect(), ..LogBatch::default() }, true)
-            .map_err(failed)
+            .map_err(|error| error.to_string())
     }
 }

@@ -1,7 +1,5 @@
 //! The free space of a store's disk, in four levels.
 
-use types::{ClusterVersion, Feature};
-
 /// The room on the disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Space {
@@ -30,11 +28,6 @@ impl Space {
         } else {
             Space::Ample
         }
-    }
-
-    /// Returns whether the store's heartbeats say that it refuses entries.
-    pub(crate) fn is_refusal_reported(self, version: ClusterVersion) -> bool {
-        self == Space::Out && version.has(Feature::EntryRefusals)
     }
 
     pub(crate) fn is_full(self) -> bool {

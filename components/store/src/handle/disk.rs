@@ -2,7 +2,7 @@
 
 use std::sync::atomic::Ordering::SeqCst;
 
-use types::{Feature, Region, RegionId, StoreId};
+use types::{Region, RegionId, StoreId};
 
 use crate::{
     disk::reclaim::DiskUse,
@@ -11,8 +11,7 @@ use crate::{
 };
 
 impl Store {
-    /// Begins to remove the expired values of the regions that this store leads and that have a peer on `store_id`. It does
-    /// nothing below cluster version 2.
+    /// Begins to remove the expired values of the regions that this store leads and that have a peer on `store_id`.
     pub fn remove_expired(&self, store_id: StoreId) {
         let inner = &self.inner;
         let is_wanted = |region: &Region| {
@@ -20,12 +19,10 @@ impl Store {
         };
         let led =
             inner.views.all().into_iter().filter(|view| view.is_leader()).filter_map(|view| view.region());
-        if inner.version.get().has(Feature::RemoveExpired) {
-            let region_ids: Vec<_> = led.filter(|region| is_wanted(region)).map(|region| region.id).collect();
-            inner.reclaiming.regions_failed.store(0, SeqCst);
-            inner.reclaiming.regions_left.fetch_add(region_ids.len() as u64, SeqCst);
-            inner.router.remover.send(RemoverMail::Asked(region_ids));
-        }
+        let region_ids: Vec<_> = led.filter(|region| is_wanted(region)).map(|region| region.id).collect();
+        inner.reclaiming.regions_failed.store(0, SeqCst);
+        inner.reclaiming.regions_left.fetch_add(region_ids.len() as u64, SeqCst);
+        inner.router.remover.send(RemoverMail::Asked(region_ids));
     }
 
     /// Begins to truncate the logs, and to compact all data that may hold deleted or replaced values.

@@ -68,8 +68,7 @@ impl Store {
     pub fn submit(&self, mut proposals: Vec<Proposal>) {
         let router = &self.inner.router;
         let arrived = self.inner.clock.monotonic();
-        let may_leave =
-            |it: &Proposal| it.request.command.txn().is_some() || self.refusal_for_version(it).is_some();
+        let may_leave = |it: &Proposal| it.request.command.txn().is_some() || self.is_too_new(it);
         // The filter copies each proposal several times.
         if proposals.iter().any(may_leave) {
             proposals = proposals
@@ -349,13 +348,13 @@ impl Store {
     /// Returns the size above which this store splits a region; zero if it splits none.
     #[must_use]
     pub fn region_split_bytes(&self) -> u64 {
-        self.inner.split_limit.get(self.cluster_version()).size_bytes
+        self.inner.split_limit.get().size_bytes
     }
 
     /// Returns the same for the number of keys.
     #[must_use]
     pub fn region_split_keys(&self) -> u64 {
-        self.inner.split_limit.get(self.cluster_version()).key_count
+        self.inner.split_limit.get().key_count
     }
 
     /// Returns the parts of these two limits that come from the automatic region size.

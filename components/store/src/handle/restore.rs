@@ -1,13 +1,8 @@
 //! A store's part in a restore: it fences the regions that it leads. The crate `backup` has the procedure.
 
-use kv::command::{Bounds, bounds};
-use types::{Command, Feature, KeyRange, RegionId, size::COMMAND_BYTES_MAX};
+use types::{Command, Feature, KeyRange, RegionId};
 
-use crate::{
-    error::{Error, from_invalid},
-    handle::Store,
-    request::Proposal,
-};
+use crate::{error::Error, handle::Store, request::Proposal};
 
 impl Store {
     /// Returns the parts of a range that this store leads, each with its region.
@@ -33,33 +28,16 @@ impl Store {
 
     /// Returns a proposal, unless the cluster version forbids it. Then it is answered.
     pub(crate) fn admit_for_version(&self, proposal: Proposal) -> Option<Proposal> {
-        let Some(error) = self.refusal_for_version(&proposal) else { return Some(proposal) };
-        proposal.responder.reply(Err(error));
+        if !self.is_too_new(&proposal) {
+            return Some(proposal);
+        }
+        proposal.responder.reply(Err(Error::busy("the store does not yet know of cluster version 5")));
         None
     }
 
-    /// Returns the error for a proposal with a fence, an owner, a key or a size that some peer might not know.
-    pub(super) fn refusal_for_version(&self, proposal: &Proposal) -> Option<Error> {
-        let (version, command) = (self.inner.version.get(), &proposal.request.command);
-        let has_owner = proposal.request.owner > 0 || matches!(command, Command::Fence { .. });
-        let error = if has_owner && !version.has(Feature::RestoreOwners) {
-            Error::busy("the store does not yet know of cluster version 3")
-        } else if matches!(command, Command::Fence { closed: Some(_), .. })
-            && !version.has(Feature::ClosedRanges)
-        {
-            Error::busy("the store does not yet know of cluster version 5")
-        } else if !version.has(Feature::EmptyKey)
-            && matches!(bounds(command), Bounds::Keys { first_key, .. } if first_key.is_empty())
-        {
-            Error::Invalid("the empty key needs cluster version 4: run `sheaf upgrade finalize`".to_owned())
-        } else if !version.has(Feature::LargePrewrites) && command.expanded_bytes() > COMMAND_BYTES_MAX {
-            from_invalid(
-                &kv::Invalid::TooLarge { size_bytes: command.expanded_bytes() },
-                proposal.context.region_id,
-            )
-        } else {
-            return None;
-        };
-        Some(error)
+    /// Returns whether a proposal closes a range, and some peer might not know that.
+    pub(super) fn is_too_new(&self, proposal: &Proposal) -> bool {
+        matches!(proposal.request.command, Command::Fence { closed: Some(_), .. })
+            && !self.inner.version.get().has(Feature::ClosedRanges)
     }
 }

@@ -64,7 +64,7 @@ impl HandOver {
         }
         let is_stopping = self.unfitness.has(Reason::Stopping);
         self.next_hand_over = Some(now + if is_stopping { DRAIN_INTERVAL } else { HAND_OVER_INTERVAL });
-        let own = Ability::of(self.unfitness, space.is_refusal_reported(scope.shared.version.get()));
+        let own = Ability::of(self.unfitness, space == Space::Out);
         let others = scope.others;
         scope.for_each_peer(|peer| hand_over(peer, now, |store| others.health_of(store), own, is_stopping));
     }

@@ -17,14 +17,13 @@ use kv::{
 };
 use telemetry::names;
 use types::{
-    Feature, Instant, KeyRange, Region, RegionId, Request,
+    Instant, KeyRange, Region, RegionId, Request,
     txn::{Timestamp, TxnCommand},
 };
 
 use crate::{
     background::{self, Background, Priority},
     damage::Damage,
-    disk::version::ActiveVersion,
     health::state::own::OwnHealth,
     ledger::Ledger,
     limits::{ARCHIVE_AFTER, COLLECT_LOOK_INTERVAL, COUNT_SLICE_BYTES},
@@ -46,7 +45,6 @@ parts! {
     ledger: Ledger,
     router: Router,
     txns: Txns,
-    version: ActiveVersion,
     views: Views,
 }
 
@@ -146,9 +144,8 @@ impl Collector {
     }
 
     fn on_passed(&mut self, now: Instant, DeadRows { region_id, kind, range }: DeadRows) {
-        // Another store's report may come too late for the region, or too early for the version.
-        let is_here = region_id != RegionId::PLACEMENT && self.parts.views.find(region_id).is_some();
-        if !is_here || !self.parts.version.get().has(kind.feature()) {
+        // Another store's report may come too late for the region.
+        if region_id == RegionId::PLACEMENT || self.parts.views.find(region_id).is_none() {
             return;
         }
         match self.passed.entry((region_id, kind)) {
@@ -197,10 +194,8 @@ impl Collector {
         let (range, up_to) = self.passed.remove(&(region_id, kind))?;
         let view = self.parts.views.find(region_id)?;
         if let Some(leader) = view.read(|state| state.leader.filter(|leader| leader.id != state.peer.id)) {
-            if self.parts.version.get().has(Feature::DeadRowReports) {
-                let message = StoreMessage::DeadRows(DeadRows { region_id, kind, range });
-                self.transport.send(leader.store_id, Lane::Append, vec![message]);
-            }
+            let message = StoreMessage::DeadRows(DeadRows { region_id, kind, range });
+            self.transport.send(leader.store_id, Lane::Append, vec![message]);
             return None;
         }
         match kind {

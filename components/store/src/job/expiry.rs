@@ -30,9 +30,9 @@ use types::{Epoch, Instant, KeyRange, RegionId, Request};
 use crate::{
     background::{Background, Job, Priority},
     damage::Damage,
-    disk::{reclaim::Reclaiming, version::ActiveVersion},
+    disk::reclaim::Reclaiming,
     error::{Error, Result},
-    health::state::own::{OwnHealth, removal_time},
+    health::state::own::OwnHealth,
     ledger::Ledger,
     limits::COUNT_SLICE_BYTES,
     mail::{ApplyMail, RaftMail, RemoverMail},
@@ -50,7 +50,6 @@ parts! {
     ledger: Ledger,
     reclaiming: Reclaiming,
     router: Router,
-    version: ActiveVersion,
     views: Views,
 }
 
@@ -157,11 +156,9 @@ impl Remover {
         let (region_id, cause) = self.asked.pop_front().or_else(|| self.due.pop_front())?;
         let range = if cause == Cause::Scans { self.passed.remove(&region_id)? } else { KeyRange::ALL };
         let led = self.parts.views.find(region_id).filter(|view| view.is_leader());
-        let Some((region, expired_by)) = led.and_then(|view| view.region()).zip(removal_time(
-            now,
-            &self.parts.health,
-            &self.parts.version,
-        )) else {
+        let Some((region, expired_by)) =
+            led.and_then(|view| view.region()).zip(self.parts.health.settled_time(now))
+        else {
             self.end(region_id, cause, Err(Error::NotLeader { region_id, leader: None }));
             return None;
         };

@@ -3,11 +3,10 @@
 //! An answer may be delayed for any time, so it repeats the request, and the lease counts from the time of that request. An
 //! answer to another run, or one that is older than the last, is ignored.
 
-use types::{Feature, Instant, StoreId};
+use types::{Instant, StoreId};
 
 use super::{GivenSupport, LeaseClock};
 use crate::{
-    disk::version::ActiveVersion,
     health::state::own::OwnHealth,
     message::{SupportEpoch, SupportMessage, SupportRequest},
     shared::{Shared, parts},
@@ -15,7 +14,6 @@ use crate::{
 
 parts! {
     health: OwnHealth,
-    version: ActiveVersion,
 }
 
 /// This store's side of the exchange with all others. The liveness worker carries its messages.
@@ -43,11 +41,9 @@ impl SupportExchange {
     }
 
     /// Returns the request for this round's heartbeats. The store answers its own at once.
-    pub(crate) fn request(&self, now: Instant) -> Option<SupportRequest> {
-        self.parts.version.get().has(Feature::Support).then(|| {
-            self.parts.health.support.renew(self.store_id, self.own_epoch, now, self.clock.lead_at(now));
-            SupportRequest { run: self.run, sent_at: now }
-        })
+    pub(crate) fn request(&self, now: Instant) -> SupportRequest {
+        self.parts.health.support.renew(self.store_id, self.own_epoch, now, self.clock.lead_at(now));
+        SupportRequest { run: self.run, sent_at: now }
     }
 
     /// Returns the answer to a new heartbeat. Only a live store gets support, and only while it asks.
@@ -58,7 +54,7 @@ impl SupportExchange {
         is_live: bool,
         given: &mut GivenSupport,
     ) -> Option<SupportMessage> {
-        let Some(request) = request.filter(|_| self.parts.version.get().has(Feature::Support)) else {
+        let Some(request) = request else {
             given.stop();
             return None;
         };

@@ -5,7 +5,7 @@
 //! other epoch fortifies nothing, so a delayed one cannot revive a promise that has ended.
 
 use raft::Fortification;
-use types::{Feature, Instant, RegionId, StoreId};
+use types::{Instant, RegionId, StoreId};
 
 use super::{
     FortifyState, LeasePeer, Support,
@@ -123,7 +123,7 @@ impl Support {
         let health = scope.others.health_of(store);
         let refusals =
             |it: OtherHealth| [RegionId::PLACEMENT, RegionId::FIRST].map(|id| it.refuses_entries(id));
-        if refusals(before) == refusals(health) || !scope.shared.version.get().has(Feature::Support) {
+        if refusals(before) == refusals(health) {
             return;
         }
         for peer in scope.peers.values_mut() {

@@ -45,7 +45,7 @@ use std::{
     sync::Arc,
 };
 
-use types::{Feature, Instant, RegionId, StoreId};
+use types::{Instant, RegionId, StoreId};
 
 use self::{
     campaigns::Campaigns, comparison::DigestChanges, idle::AwakePeers, release::Releases, throttle::Throttle,
@@ -112,9 +112,6 @@ impl Support {
         others: &OtherStores,
         shared: &Shared,
     ) {
-        if !shared.version.get().has(Feature::Support) {
-            return;
-        }
         peer.probe_for_operations(now);
         self.update_state(now, peer, others, shared);
         if peer.is_quarantined() {

@@ -5,7 +5,7 @@
 //! the link like a congestion window: it falls while round trips show a queue, and rises quickly while they do not.
 
 use raft::{Fortification, MessageBody, RaftGroup};
-use types::{Feature, Incarnation, Instant, RegionId};
+use types::{Incarnation, Instant, RegionId};
 
 use super::{LeasePeer, Support};
 use crate::{
@@ -112,9 +112,6 @@ fn take(count: &mut usize, quota: usize) -> bool {
 impl Support {
     /// Drops the round's messages beyond the limits.
     pub(super) fn throttle_messages(&mut self, scope: &mut Scope<'_, impl LeasePeer>, now: Instant) {
-        if !scope.shared.version.get().has(Feature::Support) {
-            return;
-        }
         for (to, messages) in scope.out.messages.batches_in(Lane::Liveness) {
             let (throttle, health) = (self.throttles.entry(to).or_default(), scope.others.health_of(to));
             throttle.advance(now, health);

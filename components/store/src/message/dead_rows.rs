@@ -1,6 +1,6 @@
 //! The report of rows that only slow scans down. A lost one does no harm: the next scan repeats it.
 
-use types::{Feature, KeyRange, RegionId};
+use types::{KeyRange, RegionId};
 
 /// A range in which a scan has passed many rows that no client sees any more.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -17,14 +17,4 @@ pub enum DeadKind {
     Expired,
     /// Keys that transactions have deleted.
     Deleted,
-}
-
-impl DeadKind {
-    /// Returns the feature of the command that clears such rows away.
-    pub(crate) fn feature(self) -> Feature {
-        match self {
-            DeadKind::Expired => Feature::RemoveExpired,
-            DeadKind::Deleted => Feature::Archive,
-        }
-    }
 }

@@ -108,7 +108,7 @@ impl ApplyWorker {
                 read.request.responder.reply(Err(Error::ReadIndexNotReady(region_id)));
             }
         }
-        let kept = past::ranges::keep(&*self.parts.kv, self.parts.version.get(), region_id);
+        let kept = past::ranges::keep(&*self.parts.kv, region_id);
         if self.parts.damage.or_damage(region_id, "keep the ranges of an absorbed region", kept).is_none() {
             return;
         }

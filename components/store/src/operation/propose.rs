@@ -6,16 +6,13 @@
 
 use std::num::NonZeroU64;
 
-use types::{
-    DigestCommand, Entry, EntryKind, Feature, Index, Instant, MergeCommand, MergeStep, RegionCommand,
-};
+use types::{DigestCommand, Entry, EntryKind, Index, Instant, MergeCommand, MergeStep, RegionCommand};
 
 use super::{Context, Proposal, change_id_of, check};
 use crate::{
     error::{Error, Result},
     mail::AppliedNotice,
     request::Responder,
-    shared::Shared,
 };
 
 /// A command that this leader has proposed.
@@ -132,15 +129,7 @@ pub(super) fn note_region_entries(peer: &mut impl Context, entries: &[Entry]) {
     }
 }
 
-pub(super) fn propose_digest(
-    peer: &mut impl Context,
-    now: Instant,
-    command: DigestCommand,
-    shared: &Shared,
-) -> Result<()> {
-    if !shared.version.get().has(Feature::Scrub) {
-        return Err(Error::Refused("a digest needs cluster version 2".to_owned()));
-    }
+pub(super) fn propose_digest(peer: &mut impl Context, now: Instant, command: DigestCommand) -> Result<()> {
     peer.propose_region(now, RegionCommand::Digest(command))
         .map(drop)
         .map_err(|error| Error::Refused(error.to_string()))

@@ -14,7 +14,7 @@
 use bytes::Bytes;
 use engine::LogBatch;
 use kv::{keys::EngineRange, rows::RegionRows};
-use types::{Feature, Instant, PeerId, RegionId};
+use types::{Instant, PeerId, RegionId};
 
 use super::{Context, Host, Peers, close};
 use crate::{
@@ -74,10 +74,7 @@ pub(super) fn on_quarantine(
 ) -> Result<()> {
     let peer = host.peers.get_mut(&region_id).filter(|peer| peer.me().id == peer_id);
     let peer = peer.ok_or(Error::RegionNotFound(region_id))?;
-    if peer.state().has_undecided_snapshot()
-        || delays_quarantine(peer, now)
-        || !host.shared.version.get().has(Feature::Scrub)
-    {
+    if peer.state().has_undecided_snapshot() || delays_quarantine(peer, now) {
         return Err(Error::busy("the replica cannot go into quarantine yet"));
     }
     let (key, value) = row_of(peer);

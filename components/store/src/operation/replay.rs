@@ -8,7 +8,7 @@ use kv::keys;
 use types::{ClusterId, Index, RegionId};
 
 use super::{create, destroy, merge, rows::write_record, snapshot, split};
-use crate::{apply::catch_up, disk::version, error::OpenError, past};
+use crate::{apply::catch_up, error::OpenError, past};
 
 /// Repeats the records whose effects the flushed data lacks, in order. It needs no quorum.
 pub(crate) fn replay(
@@ -31,12 +31,10 @@ pub(crate) fn replay(
         }
         if let LifecycleChange::Merge { source, frozen, .. } = &record.change {
             apply_up_to(source.region_id, frozen.index)?;
-            past::ranges::keep(kv, version::saved(log)?, source.region_id)?;
+            past::ranges::keep(kv, source.region_id)?;
         }
         if let LifecycleChange::Snapshot { ended, .. } = &record.change {
-            ended
-                .iter()
-                .try_for_each(|ended| past::ranges::keep(kv, version::saved(log)?, ended.region_id))?;
+            ended.iter().try_for_each(|ended| past::ranges::keep(kv, ended.region_id))?;
         }
         snapshot::check_files(kv, &record.change)?;
         write_record(kv, record, |rows| write_effect(kv, cluster_id, &record.change, rows))?;

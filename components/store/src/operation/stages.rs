@@ -56,7 +56,7 @@ fn on_admin(
         }
         (_, Err(error)) => responder.reply(Err(error)),
         (AdminAction::Digest(command), Ok(())) => {
-            responder.reply(propose::propose_digest(peer, now.monotonic, command, host.shared))
+            responder.reply(propose::propose_digest(peer, now.monotonic, command))
         }
         (AdminAction::Split(split), Ok(())) => {
             split::step(host, now, region_id, SplitStage::Requested(Box::new(split), responder));

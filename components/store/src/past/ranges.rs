@@ -5,7 +5,7 @@
 
 use engine::{KvBatch, KvEngine};
 use kv::keys;
-use types::{ClusterVersion, Feature, KeyRange, RegionId, SplitTrace};
+use types::{KeyRange, RegionId, SplitTrace};
 
 use crate::{
     damage::{Cause, is_damage},
@@ -41,10 +41,7 @@ impl Store {
 }
 
 /// Copies the ranges of a region that is about to be absorbed. The copy stays true if the region goes on after all.
-pub(crate) fn keep(kv: &dyn KvEngine, version: ClusterVersion, region_id: RegionId) -> engine::Result<()> {
-    if !version.has(Feature::AbsorbedRow) {
-        return Ok(());
-    }
+pub(crate) fn keep(kv: &dyn KvEngine, region_id: RegionId) -> engine::Result<()> {
     let Some(RegionRow { region, last_split }) = RegionRow::read(region_id, |key| kv.get(key))? else {
         return Ok(());
     };

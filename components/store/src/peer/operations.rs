@@ -5,7 +5,7 @@ use std::sync::Arc;
 use raft::{Message, MessageBody};
 use telemetry::names;
 use types::{
-    ConfigurationChange, Epoch, Feature, Index, Instant, PeerId, PeerIdentity, Region, RegionCommand, StoreId,
+    ConfigurationChange, Epoch, Index, Instant, PeerId, PeerIdentity, Region, RegionCommand, StoreId,
 };
 
 use super::Peer;
@@ -153,8 +153,7 @@ impl Context for Peer {
         let mut members =
             self.group.configurations().last().into_iter().flat_map(|(_, change)| &change.peers);
         self.is_quarantined
-            && (!shared.version.get().has(Feature::Healing)
-                || self.log_bytes() > QUARANTINE_LOG_BYTES_MAX
+            && (self.log_bytes() > QUARANTINE_LOG_BYTES_MAX
                 || members.any(|peer| shared.fence.is_lost(peer.store_id)))
     }
 

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use actor::Now;
 use engine::LogWrite;
 use raft::{LogReader, NotInMemory, Ready, RoleChange};
-use types::{Entry, Feature, Index, Instant, KeyRange, LogPosition, PeerId, RegionId};
+use types::{Entry, Index, Instant, KeyRange, LogPosition, PeerId, RegionId};
 
 use super::Peer;
 use crate::{
@@ -121,16 +121,12 @@ impl Peer {
             ready.messages.clear();
             ready.messages_after_persist.clear();
         }
-        let replicated_index = self
-            .group
-            .replicated_index()
-            .filter(|_| shared.version.get().has(Feature::ReplicatedIndex))
-            .unwrap_or_default();
+        let replicated_index = self.group.replicated_index().unwrap_or_default();
         for message in ready.messages.drain(..) {
-            self.send(message, replicated_index, shared, others, &mut out.messages);
+            self.send(message, replicated_index, others, &mut out.messages);
         }
         for message in ready.messages_after_persist.drain(..) {
-            self.send(message, replicated_index, shared, others, &mut out.messages_after_persist);
+            self.send(message, replicated_index, others, &mut out.messages_after_persist);
         }
         for state in &ready.reads {
             if let Some((index, read)) = self.on_read_state(*state) {
@@ -243,7 +239,6 @@ impl Peer {
         &mut self,
         message: raft::Message,
         replicated_index: Index,
-        shared: &Shared,
         others: &OtherStores,
         outbox: &mut Outbox,
     ) {
@@ -251,7 +246,7 @@ impl Peer {
             tracing::debug!(to = message.to.0, "drop a message: no address known for the replica's store");
             return;
         };
-        let range = self.range_for(message.to, shared);
+        let range = self.range_for(message.to);
         outbox.push_raft(RaftEnvelope {
             region_id: self.region_id,
             from: self.me,
@@ -323,13 +318,13 @@ impl Peer {
 
     /// Returns the range for a message to a peer that may not exist yet. A long one goes only on request: followers seldom hear of
     /// each other, so their votes would fill a narrow link just when it has lost a heartbeat.
-    fn range_for(&mut self, to: PeerId, shared: &Shared) -> Option<KeyRange> {
+    fn range_for(&mut self, to: PeerId) -> Option<KeyRange> {
         if self.has_answered(to) {
             return None;
         }
         let range = self.range();
         let is_short = range.start_key.len() + range.end_key.len() <= UNREQUESTED_RANGE_BYTES_MAX;
         let is_requested = self.hints.as_mut().is_some_and(|hints| hints.range_requests.remove(&to));
-        (is_short || is_requested || !shared.version.get().has(Feature::RangeRequests)).then_some(range)
+        (is_short || is_requested).then_some(range)
     }
 }

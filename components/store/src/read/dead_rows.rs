@@ -12,9 +12,7 @@ use crate::{
 /// Tells the collector of the dead rows that a read has passed.
 pub(crate) fn report_dead_rows(region_id: RegionId, reading: &Reading, parts: &Parts) {
     let deleted = reading.passed_deletions().map(|range| (DeadKind::Deleted, range));
-    if let Some((kind, range)) = deleted.or_else(|| Some((DeadKind::Expired, reading.passed_expired()?)))
-        && parts.version.get().has(kind.feature())
-    {
+    if let Some((kind, range)) = deleted.or_else(|| Some((DeadKind::Expired, reading.passed_expired()?))) {
         parts.router.collector.send(CollectorMail::Passed(DeadRows { region_id, kind, range }));
     }
 }

@@ -131,7 +131,7 @@ impl LongRead {
     /// the client tries again.
     fn want_split(&mut self, parts: &Parts) -> Option<Error> {
         let keys = self.waypoints.take().map(Waypoints::into_keys)?;
-        if keys.is_empty() || parts.split_limit.get(parts.version.get()).size_bytes == 0 {
+        if keys.is_empty() || parts.split_limit.get().size_bytes == 0 {
             return None;
         }
         let region_id = self.region.id;

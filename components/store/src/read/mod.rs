@@ -339,7 +339,6 @@ impl ReadWorker {
 
     fn may_use_barrier(&self, context: &RequestContext) -> bool {
         context.replica_read.is_some()
-            && self.parts.version.get().has(Feature::FollowerReads)
             && self.parts.views.find(context.region_id).is_some_and(|view| !view.is_leader())
     }
 
@@ -455,7 +454,7 @@ fn await_index(
 }
 
 impl Route {
-    /// Returns whether the answer rests on the followers' promises. Below cluster version 3 the region has to stay awake for that.
+    /// Returns whether the answer rests on the followers' promises.
     fn relies_on_promises(&self) -> bool {
         match self {
             Route::Now(proof) | Route::Behind(_, proof) => {

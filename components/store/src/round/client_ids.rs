@@ -6,7 +6,7 @@
 //! highest id that the region has forgotten was made up. If so, the next entry resets it.
 
 use kv::session::ForgottenReset;
-use types::{Epoch, Feature, SessionRefusal, SessionStamp, WallTime};
+use types::{Epoch, SessionRefusal, SessionStamp, WallTime};
 
 use crate::{
     error::{Error, Result},
@@ -32,7 +32,6 @@ impl IdCheck {
         };
         let forgotten_id = peer.view().read(|view| view.time.forgotten_id());
         let may_need_reset = !is_plausible(forgotten_id)
-            && shared.version.get().has(Feature::CheckedClientIds)
             && peer.forgotten_reset().is_none_or(|reset| reset.wrong_id != forgotten_id);
         let forgotten = peer.region().filter(|_| may_need_reset).map(|region| (forgotten_id, region.epoch));
         let client_id = stamp.client_id;

@@ -8,7 +8,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use bytes::Bytes;
 use engine::LogEngine;
-use types::{Feature, RegionId};
+use types::RegionId;
 
 use crate::{
     limits::DISPUTE_KNOWN_FOR,
@@ -20,15 +20,9 @@ use crate::{
 /// The local rows of disputes. The region's id follows, and the value is empty.
 const ROW_PREFIX: &[u8] = b"dispute:";
 
+/// The disputed regions, each with the store's time in contact with placement at which its dispute expires.
 #[derive(Default)]
-pub(super) struct Disputes(BTreeMap<RegionId, Dispute>);
-
-struct Dispute {
-    /// The store's time in contact with placement at which the dispute expires.
-    until: Duration,
-    /// False below the cluster version that has such rows.
-    has_row: bool,
-}
+pub(super) struct Disputes(BTreeMap<RegionId, Duration>);
 
 /// Returns the regions that were in a dispute when the store stopped.
 pub(crate) fn saved_disputes(log: &dyn LogEngine) -> engine::Result<Vec<RegionId>> {
@@ -45,27 +39,24 @@ impl Disputes {
         out: &mut RoundOutput,
     ) {
         let until = shared.health.time_with_placement() + DISPUTE_KNOWN_FOR;
-        let has_row = shared.version.get().has(Feature::DisputeRows);
-        if self.0.insert(region_id, Dispute { until, has_row }).is_none_or(|before| !before.has_row) {
-            save(shared, out, region_id, true);
+        if self.0.insert(region_id, until).is_none() {
+            save(out, region_id, true);
         }
         peers.get_mut(&region_id).into_iter().for_each(|peer| peer.set_disputed(true));
     }
 
     pub(super) fn expire(&mut self, scope: &mut Scope<'_, Peer>) {
         let time = scope.shared.health.time_with_placement();
-        let expired: Vec<_> = self.0.extract_if(.., |_, it| it.until <= time).collect();
+        let expired: Vec<_> = self.0.extract_if(.., |_, until| *until <= time).collect();
         for (region_id, _) in expired {
-            save(scope.shared, scope.out, region_id, false);
+            save(scope.out, region_id, false);
             scope.with_peer(region_id, |peer| peer.set_disputed(false));
         }
     }
 }
 
-fn save(shared: &Shared, out: &mut RoundOutput, region_id: RegionId, is_disputed: bool) {
-    if shared.version.get().has(Feature::DisputeRows) {
-        let key = [ROW_PREFIX, &region_id.0.to_be_bytes()].concat();
-        out.batch.local_rows.push((key.into(), is_disputed.then(Bytes::new)));
-        out.is_synced = true;
-    }
+fn save(out: &mut RoundOutput, region_id: RegionId, is_disputed: bool) {
+    let key = [ROW_PREFIX, &region_id.0.to_be_bytes()].concat();
+    out.batch.local_rows.push((key.into(), is_disputed.then(Bytes::new)));
+    out.is_synced = true;
 }

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use types::{ClusterVersion, Feature, RegionSize};
+use types::RegionSize;
 
 use crate::config::Config;
 
@@ -33,10 +33,7 @@ impl SplitLimit {
     }
 
     /// Returns the limits. Zero means none.
-    pub(crate) fn get(&self, version: ClusterVersion) -> RegionSize {
-        if !version.has(Feature::AutoRegionSize) {
-            return self.least;
-        }
+    pub(crate) fn get(&self) -> RegionSize {
         let auto_bytes = self.auto_bytes.load(Ordering::Relaxed);
         let auto_keys = if self.has_auto_keys { RegionSize::auto_key_count(auto_bytes) } else { 0 };
         RegionSize {
@@ -55,14 +52,8 @@ mod tests {
         let auto = Config { region_split_bytes_max: 3 << 30, has_auto_split_keys: true, ..Config::default() };
         let never = Config { region_split_bytes: 0, region_split_keys: 0, ..Config::default() };
         let limits = [auto, Config::default(), never].each_ref().map(SplitLimit::new);
-        let read = || {
-            limits
-                .each_ref()
-                .map(|it| it.get(ClusterVersion::LATEST))
-                .map(|it| (it.size_bytes >> 20, it.key_count))
-        };
+        let read = || limits.each_ref().map(SplitLimit::get).map(|it| (it.size_bytes >> 20, it.key_count));
         assert_eq!(read(), [(3_072, 32_000_000), (96, 1_000_000), (0, 0)]);
-        assert_eq!(limits[0].get(ClusterVersion(3)), RegionSize::AUTO_MIN);
         for (bytes, expected) in [(0, (96, 1_000_000)), (256 << 20, (256, 2_666_666))] {
             limits.iter().for_each(|limit| limit.set_auto_bytes(bytes));
             assert_eq!(read(), [expected, (96, 1_000_000), (0, 0)]);

@@ -3,7 +3,7 @@
 use std::sync::{Arc, Weak};
 
 use types::{
-    Answer, Command, Feature, KeyRange, Outcome, Query, Request, SizeEffect,
+    Answer, Command, KeyRange, Outcome, Query, Request, SizeEffect,
     memcomparable::next_key,
     txn::{Lock, LockKind, LockScan, Targets, Timestamp, TxnAnswer, TxnCommand, TxnOutcome, TxnQuery},
 };
@@ -35,7 +35,7 @@ impl Store {
         let Command::Txn(command) = &mut proposal.request.command else { return Some(proposal) };
         let safe_point = self.inner.txns.txn_safe_point();
         let too_old = command.locking_ts().filter(|ts| *ts <= safe_point && !safe_point.is_zero());
-        let checked = self.check_txn(too_old, safe_point).and_then(|()| match proposal.request.session {
+        let checked = check_age(too_old, safe_point).and_then(|()| match proposal.request.session {
             Some(_) => Err(Error::Invalid(
                 "a request of a transaction has no session: it is safe to repeat".to_owned(),
             )),
@@ -70,7 +70,7 @@ impl Store {
         let (safe_point, latest_ts) = (self.inner.txns.txn_safe_point(), query.latest_ts());
         let too_old =
             Some(query.ts()).filter(|ts| *ts < safe_point && !matches!(**query, TxnQuery::Locks(_)));
-        if let Err(error) = self.check_txn(too_old, safe_point) {
+        if let Err(error) = check_age(too_old, safe_point) {
             read.responder.reply(Err(error));
         } else if latest_ts > self.newest_timestamp() {
             self.confirm(latest_ts, Held::Read(read));
@@ -79,17 +79,11 @@ impl Store {
         }
         None
     }
+}
 
-    fn check_txn(&self, too_old: Option<Timestamp>, safe_point: Timestamp) -> Result<()> {
-        if !self.inner.version.get().has(Feature::Transactions) {
-            return Err(Error::Invalid(
-                "transactions need cluster version 2: run `sheaf upgrade finalize`".to_owned(),
-            ));
-        }
-        too_old.map_or(Ok(()), |ts| {
-            Err(Error::Invalid(kv::Error::BelowSafePoint { ts, safe_point }.to_string()))
-        })
-    }
+/// Refuses a request that has a timestamp which is too old for the safe point.
+fn check_age(too_old: Option<Timestamp>, safe_point: Timestamp) -> Result<()> {
+    too_old.map_or(Ok(()), |ts| Err(Error::Invalid(kv::Error::BelowSafePoint { ts, safe_point }.to_string())))
 }
 
 impl Sweep {

@@ -9,11 +9,10 @@ use std::{
 
 use actor::Now;
 use parking_lot::Mutex;
-use types::{Feature, Instant, PeerRole, Region, RegionId, StoreId, WallTime};
+use types::{Instant, PeerRole, Region, RegionId, StoreId, WallTime};
 
 use super::{fitness::Unfitness, waits::Waits};
 use crate::{
-    disk::version::ActiveVersion,
     error::{Error, Result},
     lease::view::ReceivedSupport,
     limits::{PLACEMENT_CONTACT_STEP_MAX, TIMESTAMP_FAILURE_KEPT, TIMESTAMPS_LACK_AFTER},
@@ -234,9 +233,4 @@ impl OwnHealth {
     pub(crate) fn take_unconfirmed_removal(&self) -> bool {
         self.has_unconfirmed_removal.swap(false, Ordering::Relaxed)
     }
-}
-
-/// Returns the time by which values may be removed for good; `None`: none may.
-pub(crate) fn removal_time(now: Instant, health: &OwnHealth, version: &ActiveVersion) -> Option<WallTime> {
-    health.settled_time(now).filter(|_| version.get().has(Feature::RemoveExpired))
 }

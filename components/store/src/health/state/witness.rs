@@ -94,11 +94,6 @@ pub fn accept_lost_writes(log: &dyn LogEngine) -> engine::Result<()> {
 }
 
 impl Witnesses {
-    /// Returns the witnesses, if the store may write and send marks.
-    pub(crate) fn if_active(&self, version: types::ClusterVersion) -> Option<&Witnesses> {
-        version.has(types::Feature::SyncMarks).then_some(self)
-    }
-
     /// Begins a run with the mark `own`, and the wait for these stores and for those whose marks it has.
     pub(crate) fn start(
         &self,

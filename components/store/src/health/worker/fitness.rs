@@ -5,7 +5,7 @@
 //! leaderships: safety never depends on it.
 
 use telemetry::names;
-use types::{Feature, Instant, Reason, Unfitness};
+use types::{Instant, Reason, Unfitness};
 
 use super::{Liveness, pause::Failures, speed::Speed, threads::Threads};
 use crate::{
@@ -146,7 +146,7 @@ impl Liveness {
     }
 
     fn find_reasons(&self, now: Instant) -> Unfitness {
-        let (it, has_probes) = (&self.fitness, self.parts.version.get().has(Feature::Probes));
+        let it = &self.fitness;
         // With `leader_zones` the operator has weighed the distances.
         let minds_distance = it.hands_over_when_slow && it.preference == LeaderPreference::Anywhere;
         Unfitness::default()
@@ -158,11 +158,11 @@ impl Liveness {
             .and(Reason::Slow, it.disk.is_slow && it.hands_over_when_slow)
             .and(Reason::ApplyStuck, it.stuck.has(Reason::ApplyStuck))
             .and(Reason::LogStuck, it.stuck.has(Reason::LogStuck))
-            .and(Reason::ReadStuck, has_probes && it.stuck.has(Reason::ReadStuck))
+            .and(Reason::ReadStuck, it.stuck.has(Reason::ReadStuck))
             .and(Reason::LinksStuck, it.stuck.has(Reason::LinksStuck))
-            .and(Reason::NoTimestamps, has_probes && it.stuck.has(Reason::NoTimestamps))
+            .and(Reason::NoTimestamps, it.stuck.has(Reason::NoTimestamps))
             .and(Reason::SlowLinks, it.links.is_slow && minds_distance)
-            .and(Reason::Flapping, has_probes && it.failures.is_pausing(now))
+            .and(Reason::Flapping, it.failures.is_pausing(now))
     }
 
     fn log_news(&self, reason: Reason, is_given: bool) {

@@ -20,7 +20,7 @@ use std::{
 use actor::{Now, Worker};
 use engine::{LogBatch, StoreIdent};
 use telemetry::names;
-use types::{Feature, Instant, RegionId, StoreId};
+use types::{Instant, RegionId, StoreId};
 
 use self::{
     clock::{OtherClocks, WallClock},
@@ -32,7 +32,7 @@ use crate::{
     config::Config,
     damage::Damage,
     directory::RegionDirectory,
-    disk::version::ActiveVersion,
+    disk::space::Space,
     health::state::{
         own::{self, OwnHealth, StoreCondition},
         witness::Witnesses,
@@ -60,7 +60,6 @@ parts! {
     directory: RegionDirectory,
     health: OwnHealth,
     router: Router,
-    version: ActiveVersion,
     views: Views,
     witnesses: Witnesses,
 }
@@ -163,8 +162,7 @@ impl Liveness {
     }
 
     fn on_heartbeat(&mut self, now: Instant, from: StoreId, heartbeat: StoreHeartbeat) {
-        let may_hold = (self.is_at_rest() || self.stores.len() >= MANY_STORES)
-            && self.parts.version.get().has(Feature::QuietHeartbeats);
+        let may_hold = self.is_at_rest() || self.stores.len() >= MANY_STORES;
         let Some(store) = self.stores.get_mut(&from).filter(|store| store.is_member) else { return };
         metrics::counter!(names::STORE_HEARTBEATS_RECEIVED).increment(1);
         let (was_suspected, is_news) = (store.is_suspected(), store.is_news(&heartbeat));
@@ -246,8 +244,7 @@ impl Liveness {
 
     /// Notes the stores whose failure must be noticed at once. Placement and every other store watch each other.
     fn find_related_stores(&mut self) {
-        let needs_all = self.parts.views.find(RegionId::PLACEMENT).is_some()
-            || !self.parts.version.get().has(Feature::QuietHeartbeats);
+        let needs_all = self.parts.views.find(RegionId::PLACEMENT).is_some();
         for (id, store) in &mut self.stores {
             store.is_related = needs_all || self.parts.directory.shares_with(*id);
         }
@@ -262,17 +259,16 @@ impl Liveness {
         let is_wedged = self.is_wedged(now);
         let is_idle = self.is_at_rest() && !self.parts.health.sends_snapshots.load(Ordering::Relaxed);
         let probe_interval = if is_idle { PROBE_INTERVAL_AT_REST } else { PROBE_INTERVAL };
-        let has_probes = self.parts.version.get().has(Feature::Probes);
-        let refuses_entries = self.fitness.space.is_refusal_reported(self.parts.version.get());
-        let (witnesses, support_request) =
-            (self.parts.witnesses.if_active(self.parts.version.get()), self.support.request(now));
-        if let Some(local_rows) = witnesses.map(|it| it.take_unsaved(now)).filter(|rows| !rows.is_empty()) {
+        let refuses_entries = self.fitness.space == Space::Out;
+        let (witnesses, support_request) = (&self.parts.witnesses, self.support.request(now));
+        let local_rows = witnesses.take_unsaved(now);
+        if !local_rows.is_empty() {
             let batch = LogBatch { local_rows, ..LogBatch::default() };
             self.parts.router.log_writer.send(LogTask { batch, ..LogTask::default() });
         }
         for (id, store) in self.stores.iter_mut().filter(|(_, store)| !is_wedged && store.is_member) {
             let interval = if store.is_related { probe_interval } else { PROBE_INTERVAL_RARE };
-            if has_probes && store.is_connected(now) {
+            if store.is_connected(now) {
                 for probe in store.link.probe(now, own, interval).into_iter().flatten() {
                     outbox.push(*id, probe.lane, StoreMessage::Probe(probe));
                 }
@@ -294,11 +290,11 @@ impl Liveness {
                 StoreMessage::Heartbeat(StoreHeartbeat {
                     clock_error_ms,
                     sync_micros: self.fitness.disk.mean_micros,
-                    sync_mark: witnesses.and_then(|it| it.own_mark(*id)),
-                    heard_mark: witnesses.and_then(|it| it.mark_of(*id)),
+                    sync_mark: witnesses.own_mark(*id),
+                    heard_mark: witnesses.mark_of(*id),
                     // The followers there must be free of leaders that cannot hear them.
-                    support_request: support_request.filter(|_| !store.is_silent(now)),
-                    link: if has_probes { link } else { LinkReport::default() },
+                    support_request: (!store.is_silent(now)).then_some(support_request),
+                    link,
                     ..heartbeat
                 }),
             );

@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 
 use engine::{EndedPeer, KvBatch, KvEngine, LifecycleChange, LifecycleRecord};
-use types::Feature;
 
 use crate::{
     apply::ApplyWorker,
@@ -50,9 +49,7 @@ impl ApplyWorker {
         if let Some(applier) = self.regions.get_mut(&region_id) {
             applier.set_waiting(waiting.unwrap_or_default());
             applier.set_measured(size);
-            if self.parts.version.get().has(Feature::SnapshotSources) {
-                applier.state.copied_from = source;
-            }
+            applier.state.copied_from = source;
             self.effects.dirty.insert(region_id);
         }
         // The keys are the region's now: from here on the directory, and not the reservation, keeps other regions away.
