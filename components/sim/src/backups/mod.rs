@@ -64,7 +64,7 @@ struct CutTimes {
 }
 
 pub struct Backups {
-    /// True if stores ignore the time of a hold, as those of version 2 do.
+    /// True if stores ignore the time of a hold.
     pub has_short_holds: bool,
     rng: Rng,
     shortcut: Option<Shortcut>,
@@ -198,7 +198,7 @@ impl Backups {
         let (store_id, mut body, caller) = match order {
             Order::Sleep(time, sleeper) => return self.remind(world, time, Reminder::Wake(sleeper)),
             Order::Settle(caller) => {
-                match txns.filter(|_| Txns::are_possible(world)) {
+                match txns {
                     Some(txns) => txns.settle(world, caller),
                     None => drop(caller.send(None)),
                 }

@@ -5,7 +5,7 @@ use std::{ops::ControlFlow, sync::Arc, time::Duration};
 use bytes::Bytes;
 use kv::keys;
 use store::RequestContext;
-use types::{Command, CompareAndSwap, Feature, PeerIdentity, PeerRole, Region, RegionId, Request};
+use types::{Command, CompareAndSwap, PeerIdentity, PeerRole, Region, RegionId, Request};
 
 use super::{
     census::{Census, share_keys},
@@ -113,12 +113,11 @@ fn find_correct(world: &World, region_id: RegionId) -> Option<(Arc<Region>, Vec<
             && census.holders(world, &region, peer).iter().all(|it| it.region.range == region.range)
     });
     let hosts: Vec<_> = voters.iter().filter_map(|peer| world.host_of(peer.store_id)).collect();
-    let has_scrub =
-        |host: &HostId| world.store(*host).is_some_and(|it| it.cluster_version().has(Feature::Scrub));
+    let is_up = |host: &HostId| world.store(*host).is_some();
     // Without a flush, a crash could bring back damage that a client has overwritten.
     let flush = |host: &HostId| world.idle_data(*host).is_some_and(|kv| kv.flush().is_ok());
-    let (leader, _) = world.leader_of(region_id)?;
-    (has_scrub(&leader) && hosts.iter().all(has_scrub) && hosts.iter().all(flush)).then_some((region, hosts))
+    (world.leader_of(region_id).is_some() && hosts.iter().all(is_up) && hosts.iter().all(flush))
+        .then_some((region, hosts))
 }
 
 /// Makes the rows of a region readable again, and restarts the stores that have met the damage.

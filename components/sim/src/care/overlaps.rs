@@ -33,7 +33,7 @@ const ALL: [Activity; 11] = {
     [Damage, Dispute, Full, Down, Image, Copies, Split, Merge, Backup, Txn, Upgrade]
 };
 
-/// No disputed region merges, and witnesses need the latest version.
+/// No disputed region merges, and an upgrade waits while a store runs on an image.
 const IMPOSSIBLE: [(Activity, Activity); 2] =
     [(Activity::Dispute, Activity::Merge), (Activity::Image, Activity::Upgrade)];
 

@@ -122,7 +122,7 @@ impl Feeds {
         self.shared.undated.borrow().1.clone()
     }
 
-    /// Returns whether the consumers have passed every change so far. There is no feed below cluster version 4.
+    /// Returns whether the consumers have passed every change so far, or there has been no feed.
     pub(crate) fn have_caught_up(&self, newest: Position) -> bool {
         self.shared.feeds.borrow().revision == 0 || self.shared.reached.borrow().iter().all(|it| *it > newest)
     }

@@ -13,20 +13,16 @@ pub(super) const STEP: u64 = u64::MAX - 3;
 
 pub(super) struct Upgrade {
     rng: Rng,
-    /// The version of the old binary.
-    old: ClusterVersion,
 }
 
 impl Upgrade {
     /// Installs the old binary on most machines, before they found their cluster.
     pub(super) fn begin(world: &mut World, seed: u64) -> Upgrade {
-        let mut rng = Rng::new(seed, "upgrade");
-        let old = ClusterVersion(rng.pick(&Vec::from_iter(1..ClusterVersion::LATEST.0)));
-        let mut upgrade = Upgrade { rng, old };
+        let mut upgrade = Upgrade { rng: Rng::new(seed, "upgrade") };
         let certain = upgrade.any_host(world);
         for host in world.hosts() {
             if host == certain || upgrade.rng.happens(700) {
-                world.install(host, old);
+                world.install(host, ClusterVersion::OLDEST_RUNNING);
             }
         }
         upgrade.pause(world);
@@ -54,7 +50,7 @@ impl Upgrade {
                 // Placement still has this store's report of its support.
                 let host = self.any_host(world);
                 if self.rng.happens(500) && world.store(host).is_some() {
-                    self.restart(world, host, self.old);
+                    self.restart(world, host, ClusterVersion::OLDEST_RUNNING);
                 }
             }
         }

@@ -122,7 +122,7 @@ impl Figures {
     }
 }
 
-/// Returns whether the limits of an outage apply. Earlier cluster versions lack some of the means to keep them.
+/// Returns whether the limits of an outage apply. They do not during an upgrade.
 pub(crate) fn is_possible(world: &World) -> bool {
     let mut stores = world.hosts().filter_map(|host| world.store(host));
     !world.client_regions().is_empty()

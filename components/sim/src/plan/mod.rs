@@ -11,7 +11,7 @@ use std::{collections::BTreeMap, time::Duration};
 use bytes::Bytes;
 use engine::mem::Fault as DiskFault;
 use store::{Lane, RequestContext};
-use types::{ClusterVersion, Command, CompareAndSwap, RegionId, Request};
+use types::{Command, CompareAndSwap, RegionId, Request};
 
 use self::lasting::Lasting;
 use crate::{
@@ -451,8 +451,7 @@ impl Plan {
     /// Nothing checks the answers. A swap that two replicas decide differently leaves them with different data.
     fn write_expiring(&mut self, world: &mut World) {
         let region_id = self.client_region(world);
-        // A snapshot leaves out the expired values of version 1, so replicas then store different rows.
-        let leader = world.leader_of(region_id).filter(|_| world.is_at(ClusterVersion::LATEST));
+        let leader = world.leader_of(region_id);
         let Some((host, Some(region))) = leader.map(|(host, peer)| (host, peer.region)) else { return };
         let keys = (0..100).map(|number| Bytes::from([&clients::key(number)[..], b"+"].concat()));
         for key in keys.filter(|key| region.range.contains_key(key)).take(4) {

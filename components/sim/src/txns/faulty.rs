@@ -57,11 +57,7 @@ async fn transact(client: &SimClient, shared: &Shared) -> Option<()> {
     });
     let (mut faulty, mut reads) = (Faulty { shared, start_ts, now, keys }, Vec::new());
     for _ in 0..STEP_COUNT {
-        faulty.now = client
-            .timestamp()
-            .await
-            .ok()
-            .filter(|_| !shared.was_version_2.get() && !shared.is_stopping.get())?;
+        faulty.now = client.timestamp().await.ok().filter(|_| !shared.is_stopping.get())?;
         let (key, ts) = (faulty.key(), faulty.ts());
         reads.extend(
             read(client, &key, ts).await.filter(|_| ts != Timestamp::MAX).map(|value| (key, ts, value)),
@@ -69,9 +65,7 @@ async fn transact(client: &SimClient, shared: &Shared) -> Option<()> {
         client.send(faulty.step()).await;
     }
     for (key, ts, before) in reads {
-        if let Some(after) =
-            read(client, &key, ts).await.filter(|after| *after != before && !shared.was_version_2.get())
-        {
+        if let Some(after) = read(client, &key, ts).await.filter(|after| *after != before) {
             shared.book.borrow_mut().fail(format!("T15: at {ts}, {key:?} had {before:?}, and has {after:?}"));
         }
     }

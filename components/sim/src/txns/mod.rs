@@ -33,7 +33,7 @@ use futures::{
 };
 use kv::keys::TxnRow;
 use placement::{ChangeSettings, MoveSafePoints};
-use types::{Feature, KeyRange, StoredPair, feed::Position, memcomparable::encode_key, txn::Timestamp};
+use types::{KeyRange, StoredPair, feed::Position, memcomparable::encode_key, txn::Timestamp};
 
 use self::{
     book::Book,
@@ -80,8 +80,6 @@ struct Shared {
     spawned: RefCell<Vec<LocalBoxFuture<'static, ()>>>,
     working_count: Cell<usize>,
     is_stopping: Cell<bool>,
-    /// True once a store has had transactions without the rules that keep a faulty client in bounds.
-    was_version_2: Cell<bool>,
     /// True when every status is known, and every old version may go.
     is_swept: Cell<bool>,
     /// True if a backup has an answer that it has not seen.
@@ -107,7 +105,6 @@ impl Txns {
             spawned: RefCell::default(),
             working_count: Cell::new(client_count + 1),
             is_stopping: Cell::new(false),
-            was_version_2: Cell::new(false),
             is_swept: Cell::new(false),
             has_settled: Cell::new(false),
         });
@@ -168,11 +165,6 @@ impl Txns {
         self.shared.follower_read_count.get()
     }
 
-    pub(crate) fn are_possible(world: &World) -> bool {
-        let mut stores = world.hosts().filter_map(|host| world.store(host));
-        stores.any(|store| store.cluster_version().has(Feature::Transactions))
-    }
-
     /// Tells a backup its timestamp, once the locks up to it are gone.
     pub(crate) fn settle(&self, world: &mut World, caller: Sender<Option<Timestamp>>) {
         let (shared, (client, _)) =
@@ -201,9 +193,7 @@ impl Txns {
     /// Returns what is left of transactions, beside the newest versions, that should be gone after the clients have stopped.
     #[must_use]
     pub fn leftover(&self, world: &World) -> Option<String> {
-        if !Txns::are_possible(world) {
-            return None;
-        } else if !self.shared.is_swept.get() {
+        if !self.shared.is_swept.get() {
             return Some("the last sweep has not ended".to_owned());
         }
         world.client_regions().into_iter().find_map(|region_id| {
@@ -250,10 +240,6 @@ impl Txns {
     /// Runs the tasks until all wait for the world, and carries out their orders.
     fn advance(&mut self, world: &mut World) -> Result<(), Violation> {
         self.lock_resolvers.follow(world, &self.shared);
-        let mut versions = world.hosts().filter_map(|host| Some(world.store(host)?.cluster_version()));
-        self.shared.was_version_2.update(|was| {
-            was || versions.any(|it| it.has(Feature::Transactions) && !it.has(Feature::LockHeads))
-        });
         let Shared { port, spawned, book, .. } = &*self.shared;
         while port.poll(world, &mut self.tasks).is_some() || !spawned.borrow().is_empty() {
             self.tasks.extend(spawned.take());

@@ -6,7 +6,6 @@ use std::time::Duration;
 use engine::mem::MemDisk;
 use raft::MessageBody;
 use store::{StoreMessage, SyncMark};
-use types::Feature;
 
 use super::{HostId, Moment, World, network::Site};
 
@@ -33,7 +32,7 @@ impl World {
     pub(crate) fn take_images(&mut self) {
         for id in self.hosts().filter(|id| matches!(self.hosts[id.0].image, Image::None)).collect::<Vec<_>>()
         {
-            let Some(store) = self.store(id).filter(|it| it.cluster_version().has(Feature::SyncMarks)) else {
+            let Some(store) = self.store(id) else {
                 continue;
             };
             let states =

@@ -10,7 +10,7 @@ use std::sync::{
 use engine::{KvEngine, LogEngine};
 use raft::MessageBody;
 use store::{StoreMessage, SupportMessage};
-use types::{ClusterVersion, Feature, Index};
+use types::{ClusterVersion, Feature};
 
 use super::{HostId, World};
 
@@ -79,17 +79,6 @@ impl World {
     /// Notes the versions of the messages that a machine sends.
     pub(super) fn note_versions(&mut self, from: HostId, messages: &[StoreMessage]) {
         for message in messages {
-            let asks_for_support =
-                matches!(message, StoreMessage::Heartbeat(it) if it.support_request.is_some());
-            if asks_for_support || matches!(message, StoreMessage::Support(_) | StoreMessage::Probe(_)) {
-                self.highest_sent = self.highest_sent.max(Some((Feature::Support.since(), from)));
-            }
-            if matches!(message, StoreMessage::DeadRows(_)) {
-                self.highest_sent = self.highest_sent.max(Some((Feature::DeadRowReports.since(), from)));
-            }
-            if matches!(message, StoreMessage::Barrier(_)) {
-                self.highest_sent = self.highest_sent.max(Some((Feature::FollowerReads.since(), from)));
-            }
             if matches!(message, StoreMessage::Support(SupportMessage::Question(_))) {
                 self.highest_sent = self.highest_sent.max(Some((Feature::Confirmations.since(), from)));
             }
@@ -98,9 +87,7 @@ impl World {
                 && let StoreMessage::Raft(envelope) = message
                 && let MessageBody::Append { entries, .. } = &envelope.message.body
             {
-                let hint = (envelope.replicated_index > Index(0)).then_some(Feature::ReplicatedIndex.since());
-                let versions =
-                    entries.iter().map(store::version::of_entry).chain(hint).map(|version| (version, from));
+                let versions = entries.iter().map(store::version::of_entry).map(|version| (version, from));
                 self.highest_sent = versions.chain(self.highest_sent).max();
             }
         }

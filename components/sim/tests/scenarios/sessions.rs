@@ -109,16 +109,11 @@ fn new_sessions_are_taken_after_clocks_were_years_ahead() -> Result<(), Violatio
 }
 
 #[test]
-fn an_id_that_placement_has_not_given_out_is_refused_in_both_versions() -> Result<(), Violation> {
-    for version in [types::ClusterVersion::OLDEST_STORED, types::ClusterVersion::LATEST] {
-        let mut world = machines(1, HOST_COUNT, store::Config::default());
-        world.hosts().for_each(|host| world.install(host, version));
-        let mut scene = begin_in(world, 1, 1)?;
-        let given = timestamp(&mut scene)?;
-        let made_up = SessionStamp::client_id(given.physical_ms + 30 * DAY_MS, 0);
-        assert_eq!(write_as(&mut scene, made_up)?, Err(store::Error::Session(SessionRefusal::Expired)));
-        assert_eq!(write_as(&mut scene, given.version())?, Ok(Outcome::Done));
-        recover(&mut scene)?;
-    }
-    Ok(())
+fn an_id_that_placement_has_not_given_out_is_refused() -> Result<(), Violation> {
+    let mut scene = begin_in(machines(1, HOST_COUNT, store::Config::default()), 1, 1)?;
+    let given = timestamp(&mut scene)?;
+    let made_up = SessionStamp::client_id(given.physical_ms + 30 * DAY_MS, 0);
+    assert_eq!(write_as(&mut scene, made_up)?, Err(store::Error::Session(SessionRefusal::Expired)));
+    assert_eq!(write_as(&mut scene, given.version())?, Ok(Outcome::Done));
+    recover(&mut scene)
 }

@@ -1,4 +1,4 @@
-//! Upgrades from the first version. Each naive version of the gate is a deliberate fault here, which the checks must find.
+//! Upgrades from the previous version. Each naive version of the gate is a deliberate fault here, which the checks must find.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use types::{ClusterVersion, StoreRecord};
 
 use super::*;
 
-const OLD: ClusterVersion = ClusterVersion::OLDEST_STORED;
+const OLD: ClusterVersion = ClusterVersion::OLDEST_RUNNING;
 const NEW: ClusterVersion = ClusterVersion::LATEST;
 const SECOND: Duration = Duration::from_secs(1);
 const LAST: HostId = HostId(HOST_COUNT - 1);
