@@ -7,7 +7,10 @@ use std::{
 };
 
 use net::{Certificate, Credentials, DialError};
-use proto::raft::{self as wire, store_transport_client::StoreTransportClient};
+use proto::{
+    convert::Field,
+    raft::{self as wire, store_transport_client::StoreTransportClient},
+};
 use store::{Lane, Store, Unreachable};
 use tokio::{
     sync::watch,
@@ -17,7 +20,6 @@ use tonic::{Code, Request, Status, transport::Channel};
 use types::StoreId;
 
 use crate::{
-    codec::encode_lane,
     frames::{FrameMaker, Window},
     lane_metrics::LaneMetrics,
     limits::{BACKOFF_MAX, BACKOFF_MIN, CONNECT_TIMEOUT, PING_INTERVAL, PING_TIMEOUT, http2_window_bytes},
@@ -147,7 +149,7 @@ impl Link {
 
     fn open(&self) -> wire::LaneOpen {
         wire::LaneOpen {
-            lane: encode_lane(self.lane),
+            lane: self.lane.into_wire(),
             cluster_id: self.shared.identity.cluster_id.0,
             from_store_id: self.shared.identity.store_id.0,
             from_incarnation: self.shared.identity.incarnation.0,

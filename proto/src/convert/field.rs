@@ -10,7 +10,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use types::{
-    ClusterId, ClusterVersion, Incarnation, Index, PeerId, RegionId, StoreId, Term, WallTime, txn::Timestamp,
+    ClusterId, ClusterVersion, Incarnation, Index, Instant, PeerId, RegionId, StoreId, Term, Unfitness,
+    WallTime, txn::Timestamp,
 };
 
 use super::{Error, Result};
@@ -95,6 +96,7 @@ macro_rules! message_fields {
 }
 
 /// Implements [`Field`] by two functions: one to the wire, and one back, which may fail.
+#[macro_export]
 macro_rules! fields {
     ($($domain:ty => $wire:ty: $to:expr, $from:expr;)*) => {$(
         impl $crate::convert::Field<$wire> for $domain {
@@ -112,6 +114,7 @@ macro_rules! fields {
 }
 
 /// Implements [`Field`] between enums without data: `Domain => Wire { Variant as WireVariant, … }`.
+#[macro_export]
 macro_rules! enums {
     ($($domain:ident => $wire:ty { $($variant:ident as $name:ident),* })*) => {$(
         impl $crate::convert::Field<i32> for $domain {
@@ -137,12 +140,14 @@ macro_rules! numbers {
     )*};
 }
 
-numbers!(ClusterId, Incarnation, Index, PeerId, RegionId, StoreId, Term, Timestamp, WallTime);
+numbers!(ClusterId, Incarnation, Index, Instant, PeerId, RegionId, StoreId, Term, Timestamp, WallTime);
 
 fields! {
     bool => bool: |same| same, Ok;
     u32 => u32: |same| same, Ok;
     u64 => u64: |same| same, Ok;
+    i64 => i64: |same| same, Ok;
+    Unfitness => u32: Unfitness::bits, |bits| Ok(Unfitness::from_bits(bits));
     ClusterVersion => u32: |version| version.0, |wire| Ok(ClusterVersion::of_field(wire));
     String => String: |same| same, Ok;
     Bytes => Bytes: |same| same, Ok;

@@ -1,5 +1,6 @@
 //! Conversions of Raft messages between stores: `sheaf.raft.v1`.
 
+use bytes::Bytes;
 use raft::{Echo, Message, MessageBody};
 use types::{Entry, EntryKind, Epoch, Index, Instant, KeyRange, LogPosition, PeerIdentity, RegionId, Term};
 
@@ -8,6 +9,10 @@ use super::{
     error::{non_zero, required},
 };
 use crate::raft as wire;
+
+fields! {
+    (Bytes, Bytes) => wire::SnapshotPair: |(key, value)| wire::SnapshotPair { key, value }, |pair| Ok((pair.key, pair.value));
+}
 
 /// A Raft message with the data that the stores on both sides need to deliver it.
 #[derive(Clone, Debug, PartialEq, Eq)]

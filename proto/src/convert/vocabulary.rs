@@ -19,7 +19,8 @@ same_fields! {
 
 message_fields! {
     Epoch => wire::Epoch, KeyRange => wire::KeyRange, Region => wire::Region, PeerIdentity => wire::Peer,
-    LogPosition => wire::LogPosition,
+    LogPosition => wire::LogPosition, SplitTrace => wire::SplitTrace,
+    (Index, ConfigurationChange) => wire::IndexedConfiguration,
 }
 
 impl From<PeerIdentity> for wire::Peer {

@@ -23,7 +23,11 @@ const SHELLS: &[&str] = &[
 ];
 
 /// The only files of deterministic crates that may know protobuf.
-const CODECS: &[&str] = &["components/store/src/disk/codec.rs", "components/placement/src/core/codec"];
+const CODECS: &[&str] = &[
+    "components/store/src/disk/codec.rs",
+    "components/store/src/message/codec.rs",
+    "components/placement/src/core/codec",
+];
 
 /// The actions whose failure ends a store without a region. Any other failure goes to `Shared::or_damage`.
 const STORE_ACTIONS: &[&str] = &[

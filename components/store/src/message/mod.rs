@@ -3,6 +3,7 @@
 //! This room is vocabulary: it knows no actor. [`crate::mail`] has the messages within a store.
 
 mod barrier;
+mod codec;
 mod dead_rows;
 mod link;
 mod sleep;

@@ -11,15 +11,13 @@
 use bytes::{Buf, BufMut, Bytes};
 use prost::encoding::{decode_varint, encode_varint};
 use proto::{
-    convert::{Error, Result, entries_behind},
+    convert::{Error, Result, entries_behind, non_zero},
     raft as wire,
     vocabulary::{LogPosition, Peer},
 };
 use raft::{Echo, Message, MessageBody};
-use store::{RaftEnvelope, StoreMessage};
+use store::{RaftEnvelope, StoreMessage, SupportEpoch};
 use types::{Entry, Index, Instant, PeerId, RegionId, Term};
-
-use super::{non_zero, support::decode_epoch};
 
 const APPEND: u64 = 0;
 const ACCEPTED: u64 = 1;
@@ -161,7 +159,7 @@ pub(super) fn read(batch: &wire::RaftBatch, messages: &mut Vec<StoreMessage>) ->
             replicated_index: Index(replicated_index),
             is_quarantined: false,
             sync_mark: None,
-            support_epoch: decode_epoch(batch.support_epoch),
+            support_epoch: SupportEpoch::of_field(batch.support_epoch),
             message: Message {
                 from: PeerId(from),
                 to: PeerId(to),

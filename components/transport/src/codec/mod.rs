@@ -1,26 +1,20 @@
-//! Conversions of the messages between stores. `proto` converts Raft messages; this module converts the others.
+//! The sizes of the messages between stores, and their way into frames. [`store`] converts single messages, and `batch.rs` packs
+//! those of Raft.
 
-mod barrier;
 mod batch;
-mod dead_rows;
-mod link;
 #[cfg(test)]
 mod properties;
-mod sleep;
-mod support;
 
 use proto::{
-    convert::{Error, PeerMessage, Result},
-    raft as wire,
+    convert::{Field, Result, required},
+    raft::{self as wire, store_message::Message as Body},
 };
 use raft::MessageBody;
 use store::{
-    Lane, MembershipMessage, PlacementMessage, RaftEnvelope, ReleaseStep, SleepMessage, SnapshotAck,
-    SnapshotChunk, SnapshotHeader, SnapshotMessage, SnapshotStatus, StoreHeartbeat, StoreMessage,
-    SupportMessage, SyncMark, Unfitness,
+    Lane, MembershipMessage, RaftEnvelope, SleepMessage, SnapshotMessage, SnapshotStatus, StoreMessage,
+    SupportMessage,
 };
-use types::{Entry, Incarnation, PeerId, PeerIdentity, Region, RegionId, SplitTrace, Term, WallTime};
-use wire::store_message::Message as Body;
+use types::{Entry, Region, SplitTrace};
 
 pub(crate) use self::batch::Batch;
 
@@ -50,7 +44,14 @@ pub(crate) fn size_of(message: &StoreMessage) -> usize {
                 | MessageBody::ReadIndexResponse { .. } => range,
             }
         }
-        StoreMessage::Heartbeat(_) | StoreMessage::Probe(_) | StoreMessage::Barrier(_) => 0,
+        StoreMessage::Heartbeat(_)
+        | StoreMessage::Probe(_)
+        | StoreMessage::Barrier(_)
+        | StoreMessage::Membership(MembershipMessage::Question { .. } | MembershipMessage::Absorbed { .. })
+        | StoreMessage::Sleep(SleepMessage::Digest(_) | SleepMessage::Compare)
+        | StoreMessage::Support(
+            SupportMessage::Answer { .. } | SupportMessage::Question(_) | SupportMessage::Confirmation(_),
+        ) => 0,
         StoreMessage::Snapshot(SnapshotMessage::Header(header)) => {
             let size_of_split = |split: &SplitTrace| {
                 let ends = split.past_ends.iter().map(|past| past.end_key.len() + ITEM_OVERHEAD_BYTES);
@@ -67,12 +68,11 @@ pub(crate) fn size_of(message: &StoreMessage) -> usize {
         },
         StoreMessage::DeadRows(rows) => rows.range.start_key.len() + rows.range.end_key.len(),
         StoreMessage::Placement(message) => message.body.len(),
-        StoreMessage::Membership(MembershipMessage::Question { .. } | MembershipMessage::Absorbed { .. }) => {
-            0
-        }
         StoreMessage::Membership(MembershipMessage::Removed { region, .. }) => size_of_region(region),
-        StoreMessage::Sleep(message) => sleep::size_of(message),
-        StoreMessage::Support(message) => support::size_of(message),
+        StoreMessage::Sleep(SleepMessage::Sleepers(list)) => list.sleepers.len() * ITEM_OVERHEAD_BYTES,
+        StoreMessage::Support(SupportMessage::Release(_, followers)) => {
+            followers.len() * 2 * ITEM_OVERHEAD_BYTES
+        }
     };
     payload + MESSAGE_OVERHEAD_BYTES
 }
@@ -118,48 +118,7 @@ fn entry_size(entry: &Entry) -> usize {
 
 /// Converts a message for the wire.
 pub(crate) fn encode(message: StoreMessage) -> Result<wire::StoreMessage> {
-    let body = match message {
-        StoreMessage::Raft(envelope) => Body::Raft(encode_raft(envelope)?),
-        StoreMessage::Heartbeat(heartbeat) => Body::Beat(encode_heartbeat(heartbeat)),
-        StoreMessage::Snapshot(SnapshotMessage::Header(header)) => {
-            Body::SnapshotHeader(encode_header(*header))
-        }
-        StoreMessage::Snapshot(SnapshotMessage::Chunk(chunk)) => Body::SnapshotChunk(encode_chunk(chunk)),
-        StoreMessage::Snapshot(SnapshotMessage::Ack(ack)) => Body::SnapshotAck(encode_ack(ack)),
-        StoreMessage::Placement(PlacementMessage { id, is_response: false, body }) => {
-            Body::PlacementRequest(wire::PlacementRequest { id, body })
-        }
-        StoreMessage::Placement(PlacementMessage { id, is_response: true, body }) => {
-            Body::PlacementResponse(wire::PlacementResponse { id, body })
-        }
-        StoreMessage::Membership(MembershipMessage::Question { region_id, peer_id, epoch }) => {
-            Body::MembershipQuestion(wire::MembershipQuestion {
-                region_id: region_id.0,
-                peer_id: peer_id.0,
-                epoch: Some(epoch.into()),
-            })
-        }
-        StoreMessage::Membership(MembershipMessage::Absorbed { region_id, peer_id, successor, version }) => {
-            Body::MembershipAbsorbed(wire::MembershipAbsorbed {
-                region_id: region_id.0,
-                peer_id: peer_id.0,
-                successor_id: successor.0,
-                version,
-            })
-        }
-        StoreMessage::Membership(MembershipMessage::Removed { peer_id, region }) => {
-            Body::MembershipRemoved(wire::MembershipRemoved {
-                peer_id: peer_id.0,
-                region: Some(region.into()),
-            })
-        }
-        StoreMessage::Sleep(message) => sleep::encode(message),
-        StoreMessage::Support(message) => support::encode(message),
-        StoreMessage::DeadRows(rows) => Body::DeadRows(dead_rows::encode(rows)),
-        StoreMessage::Barrier(message) => barrier::encode(message),
-        StoreMessage::Probe(probe) => Body::Probe(link::encode_probe(probe)),
-    };
-    Ok(wire::StoreMessage { message: Some(body) })
+    Ok(wire::StoreMessage { message: Some(message.try_into()?) })
 }
 
 /// Converts a message from the wire, or those of a batch up to the first malformed one.
@@ -170,245 +129,13 @@ pub(crate) fn decode_into(message: wire::StoreMessage, decoded: &mut Vec<StoreMe
     batch::read(&batch, decoded)
 }
 
-pub(crate) fn decode(message: wire::StoreMessage) -> Result<StoreMessage> {
-    let body = required(message.message, "StoreMessage", "a known message")?;
-    Ok(match body {
-        Body::Raft(message) => StoreMessage::Raft(decode_raft(message)?),
-        Body::Beat(heartbeat) => StoreMessage::Heartbeat(decode_heartbeat(heartbeat)),
-        Body::SnapshotHeader(header) => {
-            StoreMessage::Snapshot(SnapshotMessage::Header(Box::new(decode_header(header)?)))
-        }
-        Body::SnapshotChunk(chunk) => StoreMessage::Snapshot(SnapshotMessage::Chunk(decode_chunk(chunk))),
-        Body::SnapshotAck(ack) => StoreMessage::Snapshot(SnapshotMessage::Ack(decode_ack(ack)?)),
-        Body::PlacementRequest(wire::PlacementRequest { id, body }) => {
-            StoreMessage::Placement(PlacementMessage { id, is_response: false, body })
-        }
-        Body::PlacementResponse(wire::PlacementResponse { id, body }) => {
-            StoreMessage::Placement(PlacementMessage { id, is_response: true, body })
-        }
-        Body::MembershipQuestion(question) => StoreMessage::Membership(MembershipMessage::Question {
-            region_id: RegionId(non_zero(question.region_id, "MembershipQuestion", "region_id")?),
-            peer_id: PeerId(non_zero(question.peer_id, "MembershipQuestion", "peer_id")?),
-            epoch: required(question.epoch, "MembershipQuestion", "epoch")?.into(),
-        }),
-        Body::MembershipAbsorbed(absorbed) => {
-            let message = "MembershipAbsorbed";
-            StoreMessage::Membership(MembershipMessage::Absorbed {
-                region_id: RegionId(non_zero(absorbed.region_id, message, "region_id")?),
-                peer_id: PeerId(non_zero(absorbed.peer_id, message, "peer_id")?),
-                successor: RegionId(non_zero(absorbed.successor_id, message, "successor_id")?),
-                version: absorbed.version,
-            })
-        }
-        Body::MembershipRemoved(removed) => StoreMessage::Membership(MembershipMessage::Removed {
-            peer_id: PeerId(non_zero(removed.peer_id, "MembershipRemoved", "peer_id")?),
-            region: required(removed.region, "MembershipRemoved", "region")?.try_into()?,
-        }),
-        Body::SleepDigest(digest) => StoreMessage::Sleep(sleep::decode_digest(digest)),
-        Body::SleepCompare(wire::SleepCompare {}) => StoreMessage::Sleep(SleepMessage::Compare),
-        Body::SleeperList(list) => StoreMessage::Sleep(sleep::decode_list(list)?),
-        Body::RaftBatch(_) => {
-            return Err(Error::Inconsistent { message: "RaftBatch", reason: "it is not one message" });
-        }
-        Body::DeadRows(rows) => StoreMessage::DeadRows(dead_rows::decode(rows)?),
-        Body::BarrierRequest(request) => StoreMessage::Barrier(barrier::decode_request(request)?),
-        Body::BarrierResponse(response) => StoreMessage::Barrier(barrier::decode_response(response)?),
-        Body::Probe(probe) => StoreMessage::Probe(link::decode_probe(probe)?),
-        Body::SupportAnswer(answer) => support::decode_answer(answer)?,
-        Body::EpochQuestion(question) => {
-            StoreMessage::Support(SupportMessage::Question(support::decode_question(question)))
-        }
-        Body::EpochConfirmation(answer) => support::decode_confirmation(answer)?,
-        Body::SupportQuestion(list) => support::decode_release(ReleaseStep::Asked, list)?,
-        Body::SupportRelease(list) => support::decode_release(ReleaseStep::Granted, list)?,
-        Body::SupportReleased(list) => support::decode_release(ReleaseStep::Acknowledged, list)?,
-    })
-}
-
-/// Returns a lane's number on the wire.
-pub(crate) fn encode_lane(lane: Lane) -> i32 {
-    match lane {
-        Lane::Liveness => wire::Lane::Liveness,
-        Lane::Append => wire::Lane::Append,
-        Lane::Snapshot => wire::Lane::Snapshot,
-    }
-    .into()
+fn decode(message: wire::StoreMessage) -> Result<StoreMessage> {
+    required(message.message, "StoreMessage", "a known message")?.try_into()
 }
 
 /// Returns the lane with this number on the wire.
 pub(crate) fn decode_lane(number: i32) -> Result<Lane> {
-    match wire::Lane::try_from(number) {
-        Ok(wire::Lane::Liveness) => Ok(Lane::Liveness),
-        Ok(wire::Lane::Append) => Ok(Lane::Append),
-        Ok(wire::Lane::Snapshot) => Ok(Lane::Snapshot),
-        Ok(wire::Lane::Unspecified) | Err(_) => {
-            Err(Error::UnknownNumber { message: "LaneOpen", field: "lane", number: number.into() })
-        }
-    }
-}
-
-fn encode_raft(envelope: RaftEnvelope) -> Result<wire::RaftMessage> {
-    let RaftEnvelope {
-        region_id,
-        from,
-        to,
-        range,
-        replicated_index,
-        is_quarantined,
-        sync_mark,
-        support_epoch,
-        message,
-    } = envelope;
-    let message = PeerMessage { region_id, from, to, epoch: None, range, replicated_index, message };
-    Ok(wire::RaftMessage {
-        is_quarantined,
-        sync_mark: sync_mark.map(|it| encode_mark(*it)),
-        support_epoch: support::encode_epoch(support_epoch),
-        ..message.try_into()?
-    })
-}
-
-fn decode_raft(message: wire::RaftMessage) -> Result<RaftEnvelope> {
-    let support_epoch = support::decode_epoch(message.support_epoch);
-    let (is_quarantined, sync_mark) =
-        (message.is_quarantined, message.sync_mark.map(decode_mark).map(Box::new));
-    let PeerMessage { region_id, from, to, epoch: _, range, replicated_index, message } =
-        message.try_into()?;
-    Ok(RaftEnvelope {
-        region_id,
-        from,
-        to,
-        range,
-        replicated_index,
-        is_quarantined,
-        sync_mark,
-        support_epoch,
-        message,
-    })
-}
-
-fn encode_heartbeat(heartbeat: StoreHeartbeat) -> wire::Beat {
-    wire::Beat {
-        incarnation: heartbeat.incarnation.0,
-        number: heartbeat.number,
-        heard_incarnation: heartbeat.heard_incarnation.0,
-        heard_number: heartbeat.heard_number,
-        wall_millis: heartbeat.wall.0,
-        clock_error_millis: heartbeat.clock_error_ms,
-        unfitness: heartbeat.unfitness.bits(),
-        sync_mark: heartbeat.sync_mark.map(encode_mark),
-        heard_mark: heartbeat.heard_mark.map(encode_mark),
-        support_request: heartbeat.support_request.map(support::encode_request),
-        link: link::encode_report(heartbeat.link),
-        sync_micros: heartbeat.sync_micros,
-    }
-}
-
-fn decode_heartbeat(heartbeat: wire::Beat) -> StoreHeartbeat {
-    StoreHeartbeat {
-        incarnation: Incarnation(heartbeat.incarnation),
-        number: heartbeat.number,
-        heard_number: heartbeat.heard_number,
-        heard_incarnation: Incarnation(heartbeat.heard_incarnation),
-        wall: WallTime(heartbeat.wall_millis),
-        clock_error_ms: heartbeat.clock_error_millis,
-        unfitness: Unfitness::from_bits(heartbeat.unfitness),
-        sync_mark: heartbeat.sync_mark.map(decode_mark),
-        heard_mark: heartbeat.heard_mark.map(decode_mark),
-        support_request: heartbeat.support_request.map(support::decode_request),
-        link: link::decode_report(heartbeat.link.unwrap_or_default()),
-        sync_micros: heartbeat.sync_micros,
-    }
-}
-
-fn encode_mark(SyncMark { incarnation, count, nonce }: SyncMark) -> wire::SyncMark {
-    wire::SyncMark { incarnation: incarnation.0, count, nonce }
-}
-
-fn decode_mark(wire::SyncMark { incarnation, count, nonce }: wire::SyncMark) -> SyncMark {
-    SyncMark { incarnation: Incarnation(incarnation), count, nonce }
-}
-
-fn encode_header(header: SnapshotHeader) -> wire::SnapshotHeader {
-    wire::SnapshotHeader {
-        snapshot_id: header.id,
-        region: Some(header.region.into()),
-        from: Some(header.from.into()),
-        to: Some(header.to.into()),
-        term: header.term.0,
-        position: Some(header.position.into()),
-        configuration: Some(header.configuration.into()),
-        region_clock_millis: header.region_clock.0,
-        total_bytes_estimate: 0,
-        last_split: header.last_split.map(Into::into),
-    }
-}
-
-fn decode_header(header: wire::SnapshotHeader) -> Result<SnapshotHeader> {
-    const NAME: &str = "SnapshotHeader";
-    Ok(SnapshotHeader {
-        id: header.snapshot_id,
-        from: PeerIdentity::try_from(required(header.from, NAME, "from")?)?,
-        to: PeerIdentity::try_from(required(header.to, NAME, "to")?)?,
-        term: Term(header.term),
-        region: required(header.region, NAME, "region")?.try_into()?,
-        position: required(header.position, NAME, "position")?.into(),
-        configuration: required(header.configuration, NAME, "configuration")?.try_into()?,
-        region_clock: WallTime(header.region_clock_millis),
-        last_split: header.last_split.map(SplitTrace::try_from).transpose()?,
-    })
-}
-
-fn encode_chunk(chunk: SnapshotChunk) -> wire::SnapshotChunk {
-    wire::SnapshotChunk {
-        snapshot_id: chunk.id,
-        number: chunk.number,
-        pairs: chunk.pairs.into_iter().map(|(key, value)| wire::SnapshotPair { key, value }).collect(),
-        checksum: chunk.checksum,
-        is_last: chunk.is_last,
-    }
-}
-
-fn decode_chunk(chunk: wire::SnapshotChunk) -> SnapshotChunk {
-    SnapshotChunk {
-        id: chunk.snapshot_id,
-        number: chunk.number,
-        pairs: chunk.pairs.into_iter().map(|pair| (pair.key, pair.value)).collect(),
-        checksum: chunk.checksum,
-        is_last: chunk.is_last,
-    }
-}
-
-fn encode_ack(ack: SnapshotAck) -> wire::SnapshotAck {
-    let (status, next_chunk, reason) = match ack.status {
-        SnapshotStatus::Continue { next_chunk } => {
-            (wire::SnapshotStatus::Continue, next_chunk, String::new())
-        }
-        SnapshotStatus::Done => (wire::SnapshotStatus::Done, 0, String::new()),
-        SnapshotStatus::Refused(reason) => (wire::SnapshotStatus::Refused, 0, reason),
-    };
-    wire::SnapshotAck { snapshot_id: ack.id, next_chunk, status: status.into(), reason }
-}
-
-fn decode_ack(ack: wire::SnapshotAck) -> Result<SnapshotAck> {
-    let status = match wire::SnapshotStatus::try_from(ack.status) {
-        Ok(wire::SnapshotStatus::Continue) => SnapshotStatus::Continue { next_chunk: ack.next_chunk },
-        Ok(wire::SnapshotStatus::Done) => SnapshotStatus::Done,
-        Ok(wire::SnapshotStatus::Refused) => SnapshotStatus::Refused(ack.reason),
-        Ok(wire::SnapshotStatus::Unspecified) | Err(_) => {
-            let number = ack.status.into();
-            return Err(Error::UnknownNumber { message: "SnapshotAck", field: "status", number });
-        }
-    };
-    Ok(SnapshotAck { id: ack.snapshot_id, status })
-}
-
-fn non_zero(value: u64, message: &'static str, field: &'static str) -> Result<u64> {
-    if value == 0 { Err(Error::Missing { message, field }) } else { Ok(value) }
-}
-
-fn required<T>(value: Option<T>, message: &'static str, field: &'static str) -> Result<T> {
-    value.ok_or(Error::Missing { message, field })
+    Lane::from_wire(number, "LaneOpen", "lane")
 }
 
 #[cfg(test)]
@@ -416,10 +143,15 @@ mod tests {
     use bytes::Bytes;
     use proto::{Message as _, size::is_excessive};
     use raft::{Echo, Message};
-    use store::{Section, Sleeper, SleeperList};
+    use store::{
+        BarrierId, BarrierMessage, BarrierRequest, BarrierResponse, Confirmation, DeadKind, DeadRows,
+        Follower, LinkReport, PlacementMessage, Probe, Question, ReleaseStep, Section, SleepDigest, Sleeper,
+        SleeperList, SnapshotAck, SnapshotChunk, SnapshotHeader, StoreHeartbeat, SupportEpoch,
+        SupportRequest, SyncMark, Unfitness,
+    };
     use types::{
-        Chain, ConfigurationChange, EntryKind, Epoch, Index, Instant, KeyRange, LogPosition, PeerRole,
-        StoreId,
+        Chain, ConfigurationChange, EntryKind, Epoch, Incarnation, Index, Instant, KeyRange, LogPosition,
+        PeerId, PeerIdentity, PeerRole, RegionId, StoreId, Term, WallTime, txn::Timestamp,
     };
 
     use super::*;
@@ -441,7 +173,7 @@ mod tests {
             echo: Echo { nonce: 4, sent_at: Instant(99) },
         };
         StoreMessage::Raft(RaftEnvelope {
-            support_epoch: support::decode_epoch(7),
+            support_epoch: SupportEpoch::of_field(7),
             region_id: RegionId(2),
             from: peer(1),
             to: peer(2),
@@ -477,6 +209,56 @@ mod tests {
         }
     }
 
+    fn about_links_and_leases() -> Vec<StoreMessage> {
+        let (region_id, epoch) = (RegionId(3), SupportEpoch::of_field(11));
+        let link = LinkReport {
+            heard_probes: [1, 2].map(Instant),
+            are_appends_stuck: true,
+            are_snapshots_queued: false,
+            round_trip_micros: 3,
+            outage_count: 4,
+            refuses_entries: true,
+            may_slow: true,
+        };
+        let id = BarrierId { run: 1, number: 2, region_id };
+        let (request, question) =
+            (SupportRequest { run: 1, sent_at: Instant(2) }, Question { run: 8, asker: 9, number: 10 });
+        let sleepers = [1, 2, u64::MAX].map(|id| Sleeper { region_id: RegionId(id), term: Term(u64::MAX) });
+        let section = Section { first: RegionId(0), last: RegionId(u64::MAX), at: 3, count: 4 };
+        let mut messages = vec![
+            StoreMessage::Heartbeat(StoreHeartbeat { link, ..StoreHeartbeat::default() }),
+            StoreMessage::Probe(Probe {
+                lane: Lane::Snapshot,
+                incarnation: Incarnation(5),
+                sent_at: Instant(6),
+            }),
+            StoreMessage::Barrier(BarrierMessage::Request(BarrierRequest {
+                id,
+                version: 4,
+                ts: Timestamp(5),
+            })),
+            StoreMessage::Support(SupportMessage::Question(question)),
+            StoreMessage::Support(SupportMessage::Confirmation(Confirmation { question, epoch })),
+            StoreMessage::Sleep(SleepMessage::Digest(SleepDigest { count: 3, sum: u64::MAX })),
+            StoreMessage::Sleep(SleepMessage::Compare),
+            StoreMessage::Sleep(SleepMessage::Sleepers(SleeperList { section, sleepers: sleepers.to_vec() })),
+        ];
+        for (index, epoch, kind) in
+            [(Some(Index(6)), epoch, DeadKind::Expired), (None, None, DeadKind::Deleted)]
+        {
+            messages.extend([
+                StoreMessage::Barrier(BarrierMessage::Response(BarrierResponse { id, index })),
+                StoreMessage::Support(SupportMessage::Answer { request, epoch, held_micros: 7 }),
+                StoreMessage::DeadRows(DeadRows { region_id, kind, range: KeyRange::new("a", "b") }),
+            ]);
+        }
+        for step in [ReleaseStep::Asked, ReleaseStep::Granted, ReleaseStep::Acknowledged] {
+            let follower = Follower { region_id, peer_id: PeerId(4), term: Term(5) };
+            messages.push(StoreMessage::Support(SupportMessage::Release(step, vec![follower])));
+        }
+        messages
+    }
+
     pub(super) fn every_kind() -> Vec<StoreMessage> {
         let pairs = vec![(Bytes::from_static(b"k"), Bytes::from_static(b"v"))];
         let checksum = SnapshotChunk::checksum_of(0, &pairs);
@@ -490,7 +272,7 @@ mod tests {
             StoreMessage::Heartbeat(StoreHeartbeat {
                 sync_mark: Some(SyncMark { incarnation: Incarnation(1), count: 2, nonce: 3 }),
                 heard_mark: Some(SyncMark::default()),
-                support_request: Some(store::SupportRequest { run: 8, sent_at: types::Instant(9) }),
+                support_request: Some(SupportRequest { run: 8, sent_at: Instant(9) }),
                 incarnation: Incarnation(2),
                 number: 9,
                 heard_number: 8,
@@ -499,7 +281,7 @@ mod tests {
                 clock_error_ms: Some(-3),
                 unfitness: Unfitness::from_bits(6),
                 sync_micros: 7,
-                link: store::LinkReport::default(),
+                link: LinkReport::default(),
             }),
             StoreMessage::Snapshot(SnapshotMessage::Header(Box::new(header()))),
             StoreMessage::Snapshot(SnapshotMessage::Header(Box::new(SnapshotHeader {
@@ -539,7 +321,7 @@ mod tests {
                 region: header().region,
             }),
         ];
-        messages.extend(sleep::tests::every_kind().into_iter().map(StoreMessage::Sleep));
+        messages.extend(about_links_and_leases());
         messages.extend(
             acks.map(|status| StoreMessage::Snapshot(SnapshotMessage::Ack(SnapshotAck { id: 5, status }))),
         );
@@ -591,6 +373,18 @@ mod tests {
         assert!(decode(wire::StoreMessage { message: None }).is_err());
         assert!(decode_lane(0).is_err());
         assert!(decode_lane(9).is_err());
-        assert!(decode_ack(wire::SnapshotAck { status: 77, ..Default::default() }).is_err());
+        let ack = wire::SnapshotAck { status: 77, ..Default::default() };
+        assert!(StoreMessage::try_from(Body::SnapshotAck(ack)).is_err());
+    }
+
+    #[test]
+    fn a_list_of_sleepers_needs_regions_in_order_and_a_divisor() {
+        let is_valid = |ids: [u64; 2], count| {
+            let sleepers = ids.map(|region_id| wire::Sleeper { region_id, term: 1 }).to_vec();
+            let list = wire::SleeperList { count, last_region_id: 9, sleepers, ..Default::default() };
+            StoreMessage::try_from(Body::SleeperList(list)).is_ok()
+        };
+        assert!(is_valid([1, 2], 1));
+        assert!(!is_valid([2, 1], 1) && !is_valid([0, 1], 1) && !is_valid([1, 2], 0));
     }
 }

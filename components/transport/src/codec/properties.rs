@@ -88,7 +88,7 @@ fn message() -> impl Strategy<Value = StoreMessage> {
                 replicated_index: Index(id % 7),
                 is_quarantined: id % 3 == 0,
                 sync_mark: None,
-                support_epoch: super::support::decode_epoch((id % 5).min(2)),
+                support_epoch: store::SupportEpoch::of_field((id % 5).min(2)),
                 message,
             })
         },
