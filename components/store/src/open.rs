@@ -26,7 +26,7 @@ use crate::{
     error::OpenError,
     handle::Store,
     health::{
-        state::{fence::Fence, own::OwnHealth},
+        state::{lost_stores::LostStores, own::OwnHealth},
         worker::Liveness,
     },
     job::{
@@ -89,11 +89,11 @@ impl Store {
         replay(&*ports.kv, &*ports.log, ident.cluster_id, &records)?;
         delete_stray_files(&*ports.kv, &records)?;
         let last_record = last_sequence(&*ports.kv, &records)?;
-        let fence = Fence::load(&*ports.log, ports.clock.monotonic())?;
+        let lost_stores = LostStores::load(&*ports.log, ports.clock.monotonic())?;
         let version = ActiveVersion::load(&*ports.log)?;
         ports.kv.use_version(version.get())?;
         let transport = Arc::clone(&ports.transport);
-        let shared = share(config, ident, ports, first_actor, last_record, fence, version);
+        let shared = share(config, ident, ports, first_actor, last_record, lost_stores, version);
         let endings = ending_peers(&records);
         let mut peers = load_peers(&shared, &endings)?;
         await_witnesses(&shared, &peers)?;
@@ -111,7 +111,7 @@ fn await_witnesses(shared: &Shared, peers: &[Peer]) -> Result<(), OpenError> {
     let members =
         peers.iter().filter_map(|peer| peer.group().configurations().last()).flat_map(|(_, it)| &it.peers);
     let mut awaited: BTreeSet<_> = members.map(|peer| peer.store_id).collect();
-    awaited.retain(|id| *id != shared.ident.store_id && !shared.fence.is_lost(*id));
+    awaited.retain(|id| *id != shared.ident.store_id && !shared.lost_stores.is_lost(*id));
     let own = SyncMark { incarnation: shared.ident.incarnation, count: 0, nonce: shared.config.seed };
     shared.witnesses.start(&*shared.log, shared.clock.monotonic(), own, awaited)
 }
@@ -122,7 +122,7 @@ fn share(
     ports: Ports,
     first_actor: ActorId,
     last_record: u64,
-    fence: Fence,
+    lost_stores: LostStores,
     version: ActiveVersion,
 ) -> Arc<Shared> {
     let mut next = first_actor.0;
@@ -174,7 +174,7 @@ fn share(
         loads: Arc::default(),
         session_life: Arc::new(SessionLife::new()),
         damage: Arc::new(Damage::new(ports.fatal)),
-        fence: Arc::new(fence),
+        lost_stores: Arc::new(lost_stores),
         witnesses: Arc::default(),
         version: Arc::new(version),
         reclaiming: Arc::default(),

@@ -29,18 +29,18 @@ impl Store {
     /// Blocks.
     pub(crate) fn fence(&self, lost: &[StoreId]) -> Result<()> {
         let now = self.inner.clock.monotonic();
-        let fence = &self.inner.fence;
-        let news: Vec<_> = lost.iter().copied().filter(|store| !fence.is_lost(*store)).collect();
+        let lost_stores = &self.inner.lost_stores;
+        let news: Vec<_> = lost.iter().copied().filter(|store| !lost_stores.is_lost(*store)).collect();
         if lost.contains(&self.inner.ident.store_id) {
             return Err(Error::Refused("a store cannot declare itself lost".to_owned()));
         }
-        if let Some(living) = news.iter().find(|store| !fence.is_silent(now, **store)) {
+        if let Some(living) = news.iter().find(|store| !lost_stores.is_silent(now, **store)) {
             return Err(Error::Refused(format!("store {living} was alive a moment ago, or may have been")));
         }
         if news.is_empty() {
             return Ok(());
         }
-        fence.save(&news, &*self.inner.log)?;
+        lost_stores.save(&news, &*self.inner.log)?;
         tracing::warn!(stores = ?news, "these stores are lost permanently: their messages are ignored");
         Ok(())
     }
@@ -48,11 +48,11 @@ impl Store {
     /// Returns the stores that were declared lost for good.
     #[must_use]
     pub fn lost_stores(&self) -> Vec<StoreId> {
-        self.inner.fence.lost_stores()
+        self.inner.lost_stores.ids()
     }
 
     /// Returns whether a store was heard a short while ago, or may have been before this one was started.
     pub(crate) fn may_live(&self, store: StoreId) -> bool {
-        !self.inner.fence.is_silent(self.inner.clock.monotonic(), store)
+        !self.inner.lost_stores.is_silent(self.inner.clock.monotonic(), store)
     }
 }

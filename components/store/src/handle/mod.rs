@@ -179,7 +179,7 @@ impl Store {
     /// is everything from a store that was declared lost.
     pub fn receive(&self, from: StoreId, mut messages: Vec<StoreMessage>) {
         let now = self.inner.clock.monotonic();
-        if self.inner.fence.note(now, from) {
+        if self.inner.lost_stores.note(now, from) {
             let refused = metrics::counter!(telemetry::names::RAFT_MESSAGES_REFUSED, "reason" => "lost");
             return refused.increment(messages.len() as u64);
         }
@@ -287,7 +287,7 @@ impl Store {
     /// Sets the stores of the cluster, with which this one exchanges store heartbeats. The list may name this store, and
     /// lost ones.
     pub fn set_stores(&self, mut stores: Vec<StoreId>) {
-        stores.retain(|store| !self.inner.fence.is_lost(*store));
+        stores.retain(|store| !self.inner.lost_stores.is_lost(*store));
         self.inner.router.liveness.send(LivenessMail::Stores(stores));
     }
 

@@ -46,7 +46,7 @@ pub(crate) fn advance(peer: &mut impl Context, now: Instant, shared: &Shared, ou
         merge::advance(peer, now, shared, out);
         close::advance(peer, now, shared, out);
     }
-    destroy::request_membership(peer, now, &shared.fence, out);
+    destroy::request_membership(peer, now, &shared.lost_stores, out);
 }
 
 /// Takes the steps that wait for entries to be applied.

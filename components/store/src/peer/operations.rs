@@ -154,7 +154,7 @@ impl Context for Peer {
             self.group.configurations().last().into_iter().flat_map(|(_, change)| &change.peers);
         self.is_quarantined
             && (self.log_bytes() > QUARANTINE_LOG_BYTES_MAX
-                || members.any(|peer| shared.fence.is_lost(peer.store_id)))
+                || members.any(|peer| shared.lost_stores.is_lost(peer.store_id)))
     }
 
     fn enter_quarantine(&mut self, now: Instant, shared: &Shared) {

@@ -3,8 +3,8 @@
 //! All actors need these facts, and the [worker](super::worker) that judges them writes to their mailboxes. So the
 //! facts lie in a layer of their own, below the mailboxes.
 
-pub(crate) mod fence;
 pub(crate) mod fitness;
+pub(crate) mod lost_stores;
 pub(crate) mod other;
 pub(crate) mod other_stores;
 pub(crate) mod own;

@@ -26,7 +26,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::{
     error::{Error, Result},
-    health::state::fence::Fence,
+    health::state::lost_stores::LostStores,
     limits::{CONTACTS_MAX, MEMBERSHIP_ASK_INTERVAL, OTHER_STORES_ASKED_MAX},
     message::{Lane, MembershipMessage, StoreMessage},
     operation::{
@@ -126,7 +126,7 @@ pub(crate) fn question_due(peer: &impl Context) -> Instant {
 pub(in crate::operation) fn request_membership(
     peer: &mut impl Context,
     now: Instant,
-    fence: &Fence,
+    lost_stores: &LostStores,
     out: &mut RoundOutput,
 ) {
     if peer.expects_silence() {
@@ -153,7 +153,7 @@ pub(in crate::operation) fn request_membership(
     let mut stores: Vec<_> = known.chain(heard).map(|member| member.store_id).collect();
     if is_repeated {
         // The region may have moved to stores that this log never named, and ended there in a merge.
-        let mut others = fence.heard_stores(now);
+        let mut others = lost_stores.heard_stores(now);
         others.retain(|store| !stores.contains(store));
         others.sort_by_cached_key(|store| xxh3_64_with_seed(&store.0.to_be_bytes(), now.0));
         stores.extend(others.into_iter().take(OTHER_STORES_ASKED_MAX));

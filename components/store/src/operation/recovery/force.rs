@@ -15,8 +15,8 @@ pub(in crate::operation) fn on_force(
     region_id: RegionId,
     absent: &[PeerId],
 ) {
-    let fence = &host.shared.fence;
-    if let Some(living) = fence.living(now.monotonic) {
+    let lost_stores = &host.shared.lost_stores;
+    if let Some(living) = lost_stores.living(now.monotonic) {
         tracing::warn!(region = region_id.0, %living, "no leader is forced: a lost store may still be alive");
         return;
     }
@@ -26,10 +26,11 @@ pub(in crate::operation) fn on_force(
         return;
     };
     let Some((_, last)) = peer.group().configurations().last() else { return };
-    if !last.peers.iter().any(|peer| fence.is_lost(peer.store_id)) {
+    if !last.peers.iter().any(|peer| lost_stores.is_lost(peer.store_id)) {
         return;
     }
-    let is_lost = |peer: &&types::PeerIdentity| fence.is_lost(peer.store_id) || absent.contains(&peer.id);
+    let is_lost =
+        |peer: &&types::PeerIdentity| lost_stores.is_lost(peer.store_id) || absent.contains(&peer.id);
     let lost: Vec<_> = last.peers.iter().filter(is_lost).map(|peer| peer.id).collect();
     peer.probe(now.monotonic);
     match peer.force_leader(now.monotonic, &lost) {

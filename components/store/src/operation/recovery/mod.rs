@@ -48,7 +48,7 @@ impl Store {
         let status = self.region(region_id).filter(|status| status.leader.is_none());
         let Some(region) = status.and_then(|status| status.region) else { return };
         let mut peers = region.peers.clone();
-        peers.retain(|peer| self.inner.fence.is_lost(peer.store_id));
+        peers.retain(|peer| self.inner.lost_stores.is_lost(peer.store_id));
         if peers.is_empty() {
             return;
         }

@@ -19,7 +19,8 @@ impl Store {
         let addresses: BTreeMap<_, _> =
             address_book.into_iter().map(|store| (store.id, store.address)).collect();
         // A store that has joined while this one was away is heard, and is in no book here.
-        let mut heard = BTreeSet::from_iter(self.inner.fence.heard_stores(self.inner.clock.monotonic()));
+        let mut heard =
+            BTreeSet::from_iter(self.inner.lost_stores.heard_stores(self.inner.clock.monotonic()));
         heard.extend(addresses.keys().copied().filter(|id| self.may_live(*id)));
         Ok(StoreSurvey {
             cluster_id: self.ident().cluster_id,

@@ -1,8 +1,8 @@
-//! The fence: the stores that an operator has declared lost for good (decision 0033).
+//! The stores that an operator has declared lost for good (decision 0033).
 //!
 //! Invariants, on which the recovery of a lost quorum rests:
 //!
-//! - A store that is lost is lost for good. The fence is durable before a recovery relies on it, and no call opens it.
+//! - A store that is lost is lost for good. Its row is durable before a recovery relies on it, and no call removes it.
 //! - Nothing that a lost store sends is carried out here. But it is heard: it shows that the store lives.
 //! - This store declares another one lost, and forces a leader, only while every lost store is silent.
 
@@ -18,27 +18,27 @@ use crate::{
     limits::LOST_AFTER,
 };
 
-/// The prefix of the fence's rows in the log engine. The id follows, in 8 bytes.
+/// The prefix of the rows of lost stores in the log engine. The id follows, in 8 bytes.
 const ROW_PREFIX: &[u8] = b"lost:";
 
-/// The fence of a running store.
-pub(crate) struct Fence {
+/// The lost stores, and the last sign of life of every store.
+pub(crate) struct LostStores {
     opened_at: Instant,
     stores: Mutex<BTreeMap<StoreId, KnownStore>>,
 }
 
-/// Another store, as far as the fence knows it.
+/// Another store.
 #[derive(Clone, Copy, Default)]
 struct KnownStore {
     heard_at: Option<Instant>,
     is_lost: bool,
 }
 
-impl Fence {
-    pub(crate) fn load(log: &dyn LogEngine, now: Instant) -> engine::Result<Fence> {
-        let lost = fenced_stores(log)?.into_iter();
+impl LostStores {
+    pub(crate) fn load(log: &dyn LogEngine, now: Instant) -> engine::Result<LostStores> {
+        let lost = saved(log)?.into_iter();
         let stores = lost.map(|id| (id, KnownStore { heard_at: None, is_lost: true })).collect();
-        Ok(Fence { opened_at: now, stores: Mutex::new(stores) })
+        Ok(LostStores { opened_at: now, stores: Mutex::new(stores) })
     }
 
     /// Notes a sign of life of a store. Returns whether the store is lost.
@@ -53,7 +53,7 @@ impl Fence {
         self.stores.lock().get(&store).is_some_and(|known| known.is_lost)
     }
 
-    pub(crate) fn lost_stores(&self) -> Vec<StoreId> {
+    pub(crate) fn ids(&self) -> Vec<StoreId> {
         self.stores.lock().iter().filter(|(_, known)| known.is_lost).map(|(id, _)| *id).collect()
     }
 
@@ -65,7 +65,7 @@ impl Fence {
 
     /// Returns a lost store that has given a sign of life a short while ago. After a start, every one counts as heard.
     pub(crate) fn living(&self, now: Instant) -> Option<StoreId> {
-        self.lost_stores().into_iter().find(|store| !self.is_silent(now, *store))
+        self.ids().into_iter().find(|store| !self.is_silent(now, *store))
     }
 
     pub(crate) fn is_silent(&self, now: Instant, store: StoreId) -> bool {
@@ -83,14 +83,14 @@ impl Fence {
         let row = |id: &StoreId| ([ROW_PREFIX, &id.0.to_be_bytes()].concat().into(), Some(Bytes::new()));
         let batch = LogBatch { local_rows: lost.iter().map(row).collect(), ..LogBatch::default() };
         let written = log.write(&batch, true);
-        written.map_err(|error| Error::Refused(format!("the fence cannot be written: {error}")))?;
+        written.map_err(|error| Error::Refused(format!("the lost stores cannot be recorded: {error}")))?;
         self.close(lost);
         Ok(())
     }
 }
 
 /// Returns the lost stores that a log engine remembers.
-fn fenced_stores(log: &dyn LogEngine) -> engine::Result<Vec<StoreId>> {
+fn saved(log: &dyn LogEngine) -> engine::Result<Vec<StoreId>> {
     let rows = log.local_rows()?;
     let ids = rows.iter().filter_map(|(key, _)| key.strip_prefix(ROW_PREFIX)?.try_into().ok());
     Ok(ids.map(u64::from_be_bytes).map(StoreId).collect())
