@@ -236,10 +236,10 @@ fn draw_region_count(rng: &mut Rng) -> usize {
     if rng.happens(880) {
         return 1;
     }
-    // All orders of magnitude are equally likely, ...
+    // All orders of magnitude are equally likely.
     let at_most: usize = 1 << rng.between(2, 8);
     let count = at_most / 2 + rng.place(at_most / 2);
-    // ... and some runs have the most regions possible.
+    // Some runs have the most regions possible.
     if rng.happens(250) { REGIONS_MAX } else { count.min(REGIONS_MAX) }
 }
 

@@ -134,9 +134,9 @@ pub struct Ledger {
     limit_bytes: u64,
     total_bytes: AtomicU64,
     accounts: [AtomicU64; Account::ALL.len()],
-    /// The bytes of requests and of answers that count against the bound of their account ...
+    /// The bytes of requests and of answers that count against the bound of their account.
     bounded: [AtomicU64; Account::ALL.len()],
-    /// ... and the rest of the large ones.
+    /// The bytes of large requests and answers beyond what counts against the bound of their account.
     excess_bytes: AtomicU64,
     refusals: [AtomicU64; Account::ALL.len()],
     /// True after another store's entries were refused, until the workers have dropped the entries that can be read

@@ -27,10 +27,10 @@ pub(crate) const APPLY_SLOW_AFTER: Duration = Duration::from_millis(300);
 pub(crate) const LIGHT_PENDING_MAX: usize = 64;
 
 /// Bytes of writes that a region proposes at one time: a disk writes them, and a store applies them, in tens of
-/// milliseconds ...
+/// milliseconds.
 pub(crate) const BATCH_BYTES_MAX: usize = 4 << 20;
 
-/// ... and their number, where they are small.
+/// The most writes that a region proposes at one time. It bounds a batch of small writes.
 pub(crate) const BATCH_WRITES_MAX: usize = 4_096;
 
 /// The most bytes of a small write. As many of them as a batch may have fit into its bytes.
@@ -47,10 +47,10 @@ pub(crate) const SPLIT_CHILDREN_MAX: usize = 2_048;
 pub(crate) const SPLIT_KEYS_BYTES_MAX: usize = 512 << 10;
 
 /// The number of earlier end keys in a region's row, one for each of its last splits. Clients may still know the region
-/// as it was then ...
+/// as it was then.
 pub(crate) const PAST_ENDS_MAX: usize = 64;
 
-/// ... and the most bytes that these keys take together.
+/// The most bytes that the earlier end keys in a region's row take together.
 pub(crate) const PAST_ENDS_BYTES_MAX: usize = 16 << 10;
 
 /// Bytes that a proposal takes beside its keys and values: its responder, and the overhead of its entry.
@@ -167,10 +167,11 @@ pub(crate) const SNAPSHOT_STALLED_AFTER: Duration = Duration::from_secs(2);
 /// A transfer without progress for this long is cancelled.
 pub(crate) const SNAPSHOT_STALL_MAX: Duration = Duration::from_secs(10);
 
-/// The pause in the snapshots to a store that has had no capacity for one. It doubles with each refusal in a row …
+/// The pause in the snapshots to a store that has had no capacity for one. It doubles with each refusal in a row.
 pub(crate) const SNAPSHOT_PAUSE_MIN: Duration = Duration::from_millis(10);
 
-/// … up to this, which is little beside the transfers that keep a store busy for so long.
+/// The longest pause in the snapshots to a store without capacity. It is little beside the transfers that keep a store busy
+/// for so long.
 pub(crate) const SNAPSHOT_PAUSE_MAX: Duration = Duration::from_secs(1);
 
 /// Snapshots sent, and snapshots received, at one time. A repair may be one more.
@@ -197,10 +198,10 @@ pub(crate) const SUSPECT_AFTER: Duration = Duration::from_millis(600);
 /// while all its regions sleep and it suspects no other store; store heartbeats are then most of its work.
 pub(crate) const STORE_HEARTBEAT_INTERVAL_MAX: Duration = Duration::from_millis(200);
 
-/// The least time between two heartbeats of stores that share no region. They leave with the next of the usual ones ...
+/// The least time between two heartbeats of stores that share no region. They leave with the next of the usual ones.
 pub(crate) const RARE_HEARTBEAT_INTERVAL: Duration = Duration::from_millis(900);
 
-/// ... and the silence after which such a store is suspected. A confirmation may take two intervals.
+/// The silence after which a store that shares no region with this one is suspected. A confirmation may take two intervals.
 pub(crate) const RARE_SUSPECT_AFTER: Duration = Duration::from_secs(3);
 
 /// The longest time, with the round trip, for which an idle store holds an answer back for its next heartbeat. It still arrives
@@ -211,13 +212,14 @@ pub(crate) const ANSWER_HELD_MAX: Duration = Duration::from_millis(175);
 pub(crate) const MANY_STORES: usize = 6;
 
 /// Store heartbeats in a row after which a suspected store counts as live again. The number doubles each time that the store is
-/// suspected …
+/// suspected.
 pub(crate) const STORE_HEARTBEATS_TO_TRUST_MIN: u32 = 2;
 
-/// … up to this, so that a flapping link wakes the regions every few seconds, and not with every store heartbeat …
+/// The most store heartbeats in a row that a suspected store needs to count as live again. A flapping link then wakes the
+/// regions every few seconds, and not with every store heartbeat.
 pub(crate) const STORE_HEARTBEATS_TO_TRUST_MAX: u32 = 32;
 
-/// … and is reset once the store was live for this long.
+/// The time for which a store must be live until it needs only [`STORE_HEARTBEATS_TO_TRUST_MIN`] again.
 pub(crate) const TRUSTED_AFTER: Duration = Duration::from_secs(60);
 
 /// The interval at which an actor is asked whether it is at work. Shorter intervals would be most of the work of an
@@ -232,10 +234,10 @@ pub(crate) const WEDGED_AFTER: Duration = Duration::from_secs(1);
 /// leads nothing: longer than a slow disk takes, shorter than clients wait.
 pub(crate) const STUCK_TIMEOUTS: u32 = 2;
 
-/// The same time for one read of a disk reader ...
+/// The time without progress after which one read of a disk reader counts as stuck.
 pub(crate) const READ_STUCK_AFTER: Duration = Duration::from_secs(4);
 
-/// ... and for a job that reads in the background. No client waits for it.
+/// The time without progress after which a job that reads in the background counts as stuck. No client waits for it.
 pub(crate) const JOB_STUCK_AFTER: Duration = Duration::from_secs(60);
 
 /// The time without progress after which a lane is stuck: longer than three repetitions of a lost packet take.
@@ -247,10 +249,11 @@ pub(crate) const LANE_STUCK_FOR: Duration = Duration::from_secs(5);
 /// The wait of a probe from which its lane has a backlog. It includes the wait for the acknowledging store heartbeat.
 pub(crate) const BACKLOG_MIN: Duration = Duration::from_secs(1);
 
-/// The time between two probes of a lane ...
+/// The time between two probes of a lane.
 pub(crate) const PROBE_INTERVAL: Duration = Duration::from_millis(500);
 
-/// ... and that time while all regions sleep, no snapshot is being sent, and every probe is acknowledged.
+/// The time between two probes of a lane while all regions sleep, no snapshot is being sent, and every probe is
+/// acknowledged.
 pub(crate) const PROBE_INTERVAL_AT_REST: Duration = Duration::from_secs(5);
 
 /// That time between stores that share no region. Their heartbeats speed up until the probe is acknowledged.
@@ -268,10 +271,10 @@ pub(crate) const TIMESTAMPS_LACK_AFTER: Duration = Duration::from_secs(2);
 /// The time for which one such failure counts. The next question takes up to three seconds.
 pub(crate) const TIMESTAMP_FAILURE_KEPT: Duration = Duration::from_secs(10);
 
-/// The time for which a store leads nothing after its second failure. Each further one doubles it ...
+/// The time for which a store leads nothing after its second failure. Each further one doubles it.
 pub(crate) const PAUSE_MIN: Duration = Duration::from_secs(10);
 
-/// ... up to this.
+/// The longest time for which a store leads nothing after repeated failures.
 pub(crate) const PAUSE_MAX: Duration = Duration::from_secs(320);
 
 /// The time without a failure after which earlier ones do not count.
@@ -350,10 +353,11 @@ pub(crate) const SLEEP_ITEMS_MAX: usize = 4_096;
 /// The time for which a leader sends heartbeats to all its peers once an operation has to know which of them answer.
 pub(crate) const PEERS_PROBED_FOR: Duration = Duration::from_millis(500);
 
-/// The interval at which upkeep checks the free space while there is plenty …
+/// The interval at which upkeep checks the free space while there is plenty.
 pub(crate) const DISK_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
-/// … and while it gets scarce. Fast devices write tens of megabytes in between, for which the reserve has room.
+/// The interval at which upkeep checks the free space while it is scarce. Fast devices write tens of megabytes in between,
+/// for which the reserve has room.
 pub(crate) const DISK_CHECK_INTERVAL_LOW: Duration = Duration::from_millis(20);
 
 /// Free bytes above what is needed that count as plenty: more than a fast device writes between two looks.
@@ -365,17 +369,18 @@ pub(crate) const ROOM_WINDOW: Duration = Duration::from_secs(10);
 /// The longest time between two flushes of the KV engine, if there was a write.
 pub(crate) const FLUSH_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Bytes of flushed entries that every peer keeps for peers that are briefly behind …
+/// Bytes of flushed entries that every peer keeps for peers that are briefly behind.
 pub(crate) const LOG_KEPT_BYTES_MAX: u64 = 4 << 20;
 
-/// … and their greatest age: longer than the restart of a store takes.
+/// The greatest age of the flushed entries that every peer keeps: longer than the restart of a store takes.
 pub(crate) const LOG_KEPT_AGE: Duration = Duration::from_secs(60);
 
 /// Bytes of flushed entries that a leader keeps for a peer that is further behind: a snapshot is smaller than more
-/// entries …
+/// entries.
 pub(crate) const LOG_LAG_BYTES_MAX: u64 = 64 << 20;
 
-/// … and their greatest age: longer than the restart of a machine takes.
+/// The greatest age of the flushed entries that a leader keeps for a peer that is behind: longer than the restart of a
+/// machine takes.
 pub(crate) const LOG_LAG_AGE: Duration = Duration::from_secs(600);
 
 /// Behind a snapshot a leader also keeps this many times the region's size. A peer that needs more takes data more slowly than
@@ -415,10 +420,10 @@ pub(crate) const LOG_STORE_KEPT_BYTES_MAX: u64 = 32 << 20;
 /// fill the disks of the others.
 pub(crate) const LOG_STORE_LAG_BYTES_MAX: u64 = 4 << 30;
 
-/// A log's size and age are known in steps of this size …
+/// The bytes after which a log begins a new segment. Its size and age are known only by segments.
 pub(crate) const LOG_SEGMENT_BYTES: u64 = 256 << 10;
 
-/// … or this age.
+/// The age after which a log begins a new segment.
 pub(crate) const LOG_SEGMENT_AGE: Duration = Duration::from_secs(10);
 
 /// A log is truncated if that frees at least this many bytes, however few entries they are: twenty times what it writes.
@@ -431,20 +436,20 @@ pub(crate) const APPLY_BATCH_BYTES_MAX: usize = 16 << 20;
 /// does not delay the others.
 pub(crate) const READIES_PER_ROUND_MAX: usize = 4;
 
-/// The interval at which a store that is about to stop tries to hand over what it still leads …
+/// The interval at which a store that is about to stop tries to hand over what it still leads.
 pub(crate) const DRAIN_INTERVAL: Duration = Duration::from_millis(100);
 
-/// … and the interval of a store that is unfit for another reason. That may last for days, and each attempt visits all
-/// its peers.
+/// The interval at which an unfit store that keeps running tries to hand over what it leads. That may last for days, and
+/// each attempt visits all its peers.
 pub(crate) const HAND_OVER_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The priority of the peers of an unfit store: they wait as long as possible before they campaign.
 pub(crate) const UNFIT_PRIORITY: i32 = -10;
 
-/// The priority of peers in a zone that should lead: they campaign at most half an election timeout late …
+/// The priority of peers in a zone that should lead: they campaign at most half an election timeout late.
 pub(crate) const PREFERRED_PRIORITY: i32 = 1;
 
-/// … and that of the other zones' peers, which wait for longer than that.
+/// The priority of peers outside the zones that should lead: they campaign later than any peer inside them.
 pub(crate) const NOT_PREFERRED_PRIORITY: i32 = -6;
 
 /// The interval at which a leader checks whether a learner has caught up, so that a change of peers can go on.
@@ -576,10 +581,10 @@ pub(crate) const RECOUNT_WRITTEN_BYTES_MIN: u64 = 4 << 20;
 /// The shortest time between two counts of a region that only refine its size.
 pub(crate) const RECOUNT_INTERVAL: Duration = Duration::from_secs(60);
 
-/// The time until the leader of a region that is too large repeats its report to placement; twice as long each time ...
+/// The time until the leader of a region that is too large repeats its report to placement; twice as long each time.
 pub(crate) const SPLIT_REPORT_INTERVAL: Duration = Duration::from_secs(1);
 
-/// ... and at most this often. After that the region is counted again.
+/// The most reports to placement that a region is too large. After that the region is counted again.
 pub(crate) const SPLIT_REPORT_COUNT_MAX: u32 = 6;
 
 /// A store may be declared lost, and a leader be forced without it, after it has been silent for this long. A store
@@ -596,28 +601,29 @@ pub(crate) const COUNT_RETRY_INTERVAL: Duration = Duration::from_secs(5);
 /// Stores outside its region that a peer without a leader asks about its membership at one time, each time other ones.
 pub(crate) const OTHER_STORES_ASKED_MAX: usize = 4;
 
-/// The interval at which an apply worker looks for regions with expired values ...
+/// The interval at which an apply worker looks for regions with expired values.
 pub(crate) const EXPIRY_LOOK_INTERVAL: Duration = Duration::from_secs(2);
 
-/// ... and the number of regions that it looks at each time: a few hundred microseconds.
+/// The number of regions that an apply worker checks for expired values at a time: a few hundred microseconds.
 pub(crate) const EXPIRY_LOOK_REGIONS_MAX: usize = 2_048;
 
-/// The interval at which an apply worker with regions in feeds removes their expired values ...
+/// The interval at which an apply worker with regions in feeds removes their expired values.
 pub(crate) const TIMETABLE_LOOK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// ... the most values that it removes in one region at a time: a few milliseconds of apply ...
+/// The most expired values that an apply worker removes at a time from one region in a feed: a few milliseconds of apply.
 pub(crate) const TIMETABLE_REMOVALS_MAX: usize = 1_024;
 
-/// ... and the interval while there are more.
+/// The interval at which an apply worker removes expired values while a region in a feed has more than
+/// [`TIMETABLE_REMOVALS_MAX`].
 pub(crate) const TIMETABLE_LOOK_INTERVAL_BEHIND: Duration = Duration::from_millis(50);
 
 /// The time before a region's first expiry at which its timetable is filled, in milliseconds. Many regions may be due at once.
 pub(crate) const TIMETABLE_LEAD_MS: u64 = 60_000;
 
-/// The large timetables of a store share this part of the ledger's limit, beside the ledger ...
+/// The large timetables of a store share this part of the ledger's limit, beside the ledger.
 pub(crate) const TIMETABLE_LEDGER_PART: u64 = 8;
 
-/// ... and any timetable may have these bytes, which hold a few locks.
+/// The bytes that any timetable may have. They hold a few locks.
 pub(crate) const TIMETABLE_BYTES_MIN: usize = 4 << 10;
 
 /// The time for which a store's time must have stayed ahead before values are removed by it. An operator has this long to
@@ -687,10 +693,11 @@ pub(crate) const DIGESTS_WAITING_MAX: usize = 32;
 /// The mean time for a slice of the scrub's check of files, with its rest: half of what placement waits for a mebibyte.
 pub(crate) const SCRUB_SLICE_TIME_MAX: Duration = Duration::from_millis(500);
 
-/// The time of a thread that all background jobs may take together, in per cent and for each raft worker ...
+/// The time of a thread that all background jobs may take together, in per cent and for each raft worker.
 pub(crate) const BACKGROUND_PERCENT: u32 = 100;
 
-/// ... and that time while clients wait.
+/// The time of a thread that all background jobs may take together while clients wait, in per cent and for each raft
+/// worker.
 pub(crate) const BACKGROUND_PERCENT_BUSY: u32 = 25;
 
 /// Each job's name, its least share in per cent, and its longest rest. Jobs that must keep up with the writes get more. A rest is
@@ -732,9 +739,9 @@ pub(crate) const SURVEYED_ANCHORS_PER_SECOND: usize = 256;
 /// The regions to which one look proposes the list of feeds. Each of them wakes.
 pub(crate) const FEED_PROPOSALS_MAX: usize = 2_048;
 
-/// The most bytes in a region's journal, unless a watch is held back, so that its snapshots stay short ...
+/// The most bytes in a region's journal, unless a watch is held back, so that its snapshots stay short.
 pub(crate) const JOURNAL_BYTES_MAX: u64 = 256 << 20;
-/// ... and the part of a store's space that all journals may take.
+/// The part of a store's space that all journals may take.
 pub(crate) const JOURNALS_DISK_PART: u64 = 10;
 
 /// The part of its life or size by which a journal is trimmed at once, because each range deletion empties the write buffers.
@@ -754,11 +761,11 @@ pub(crate) const JOURNAL_PAUSE: Duration = Duration::from_millis(50);
 /// The longest wait of a watch's call, for a change or for that confirmation. It is also the interval of an idle watch's marks.
 pub(crate) const JOURNAL_WAIT_MAX: Duration = Duration::from_secs(1);
 
-/// The bytes that a store reads ahead under each anchor, for a watch that is behind: a block of the engine ...
+/// The bytes that a store reads ahead under each anchor, for a watch that is behind: a block of the engine.
 pub(crate) const BACKLOG_ANCHOR_BYTES: usize = 16 << 10;
-/// ... the part of the ledger's limit that such rows of all watches may take ...
+/// The part of the ledger's limit that the rows may take which are read ahead for all watches.
 pub(crate) const BACKLOGS_LEDGER_PART: u64 = 16;
-/// ... and the time for which they wait for the next call.
+/// The time for which rows that were read ahead wait for their watch's next call.
 pub(crate) const BACKLOG_LIFE: Duration = Duration::from_secs(10);
 
 /// The calls that wait for a change, and the key ranges of which a store notes the changes. They come from the watches of all stores.

@@ -22,9 +22,10 @@ use parking_lot::Mutex;
 
 use super::{HostId, Rng, World, pool::Work, truth::Truth};
 
-/// The share of all rounds that stall, in thousandths ...
+/// The share of all rounds that stall, in thousandths.
 const ANY_PERMILLE: u64 = 5;
-/// ... and that of an applier's rounds while a split, merge, snapshot or removal waits for its effect.
+/// The share of an applier's rounds that stall while a split, merge, snapshot or removal waits for its effect, in
+/// thousandths.
 const CHANGING_PERMILLE: u64 = 500;
 
 const STALL_MAX: Duration = Duration::from_millis(200);

@@ -22,10 +22,10 @@ use crate::{
 /// Regions that answer one scan together.
 const PARTS_MAX: usize = 1_024;
 
-/// The time for which a scan is tried again while its regions are changing or have no leader ...
+/// The time for which a scan is tried again while its regions are changing or have no leader.
 const TIMEOUT: Duration = Duration::from_millis(500);
 
-/// ... and the pause before each attempt.
+/// The pause before each attempt of a scan.
 const PAUSE: Duration = Duration::from_millis(10);
 
 #[derive(Debug)]

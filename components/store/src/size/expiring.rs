@@ -8,9 +8,9 @@ use types::WallTime;
 pub(crate) struct Expiring {
     /// The time of the next search, by the values that the last one has seen.
     pub(crate) due_seconds: u32,
-    /// The bytes that were written with a time to live since that search began ...
+    /// The bytes that were written with a time to live since that search began.
     pub(crate) written_bytes: u32,
-    /// ... and the earliest expiry among them, if there are any.
+    /// The earliest expiry among the values in `written_bytes`, if there are any.
     pub(crate) earliest_seconds: u32,
     /// No value expires before this time, however small it is. Zero: it is not known.
     pub(crate) first_seconds: u32,

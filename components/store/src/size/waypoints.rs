@@ -18,9 +18,9 @@ pub(crate) struct Waypoints {
     keys: Vec<Bytes>,
     /// The place after the last slice.
     last: Option<Progress>,
-    /// The size of the answer at the last key, or at the beginning of the present range ...
+    /// The size of the answer at the last key, or at the beginning of the present range.
     from_bytes: usize,
-    /// ... and the time of the read's own slices since then.
+    /// The time that the read's own slices have taken since its answer had `from_bytes`.
     worked: Duration,
 }
 
