@@ -13,7 +13,7 @@ pub const PROMISE: Duration = Duration::from_millis(500);
 pub const LEASE: Duration = Duration::from_millis(400);
 
 const _: () =
-    assert!(LEASE.as_nanos() < PROMISE.as_nanos(), "a lease ends before the promises that it rests on");
+    assert!(LEASE.as_nanos() < PROMISE.as_nanos(), "S1: a lease ends before the promises that it rests on");
 
 /// The time after which a quiet leader asks for a missing answer, in heartbeat intervals. It exceeds a round trip between
 /// continents with an fsync.

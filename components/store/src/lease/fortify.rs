@@ -4,7 +4,7 @@
 //! that epoch still lasts, the follower fortifies the leader, and its answers name the epoch too. A message that names any
 //! other epoch fortifies nothing, so a delayed one cannot revive a promise that has ended.
 
-use raft::Fortification;
+use raft::{Fortification, MessageBody};
 use types::{Instant, RegionId, StoreId};
 
 use super::{
@@ -29,7 +29,18 @@ impl Support {
     ) {
         let (from, term, epoch) = (envelope.from, envelope.message.term, envelope.support_epoch);
         let is_pre_vote = envelope.is_pre_vote();
+        let is_bound = cfg!(debug_assertions)
+            && peer.group().is_fortifying()
+            && matches!(envelope.message.body, MessageBody::VoteRequest { is_forced: false, .. });
+        let vote = is_bound.then(|| peer.group().hard_state().vote);
         let is_taken = peer.receive(now, envelope);
+        if let Some(vote) = vote {
+            assert_eq!(
+                peer.group().hard_state().vote,
+                vote,
+                "S3: a peer that fortifies its leader gives no vote"
+            );
+        }
         if term > peer.group().term() && !is_pre_vote {
             return self.probe_leader(peer);
         }
@@ -145,6 +156,9 @@ impl Support {
         before: OtherHealth,
     ) {
         let health = scope.others.health_of(store);
+        if health.given_support.is_some() {
+            assert!(before.given_support <= health.given_support, "S2: an epoch never returns");
+        }
         if before.given_support.is_some() && health.given_support != before.given_support {
             scope.for_each_peer(|peer| {
                 let is_led_there = peer.fortify_state().follows(store);

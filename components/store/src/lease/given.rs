@@ -30,6 +30,7 @@ impl GivenSupport {
             self.0.get_or_insert_with(|| Promise { epoch: next_epoch(), run, until: now, is_wanted: true });
         promise.is_wanted = promise.run == run;
         promise.is_wanted.then(|| {
+            debug_assert!(promise.until <= now + PROMISE, "S1: a renewal shortens no promise");
             promise.until = now + PROMISE;
             promise.epoch
         })

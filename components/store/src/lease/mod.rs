@@ -156,6 +156,9 @@ impl Support {
 
     /// Sends the round's lists: one of each kind to a store, whatever the number of regions. Throttles the regions' own messages.
     pub(crate) fn send(&mut self, scope: &mut Scope<'_, impl LeasePeer>, now: Instant) {
+        if cfg!(debug_assertions) {
+            self.releases.check_views(scope.peers);
+        }
         self.releases.send(now, scope.others, &mut scope.out.messages);
         self.digests.send(&scope.shared.router);
         self.throttle_messages(scope, now);

@@ -14,7 +14,7 @@ use crate::{
     limits::{LEADER_ASK_AFTER, RELEASE_REPEAT_INTERVAL, SLEEP_ITEMS_MAX},
     message::{Follower, Lane, ReleaseStep, StoreMessage, SupportMessage},
     outbox::Outbox,
-    replica::Scope,
+    replica::{PeerMap, Scope},
 };
 
 #[derive(Default)]
@@ -67,6 +67,17 @@ impl Releases {
                     StoreMessage::Support(SupportMessage::Release(step, followers.to_vec())),
                 );
             }
+        }
+    }
+
+    /// Checks that no view relies on a follower whose release is about to leave.
+    pub(super) fn check_views(&self, peers: &PeerMap<impl LeasePeer>) {
+        let granted = self.unsent.iter().filter(|((_, step), _)| *step == ReleaseStep::Granted);
+        for follower in granted.flat_map(|(_, followers)| followers) {
+            let Some(peer) = peers.get(&follower.region_id) else { continue };
+            let has_lease = peer.view().read(|view| view.term == follower.term && view.supporters.is_some());
+            let is_removed = peer.is_leader() && peer.group().fortification(follower.peer_id).is_none();
+            assert!(!has_lease || is_removed, "S4: a view loses its supporters before a release leaves");
         }
     }
 
