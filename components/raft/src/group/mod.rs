@@ -13,7 +13,6 @@
 
 mod backoff;
 mod birth;
-mod conclude;
 mod election;
 mod follower;
 mod force;
@@ -36,12 +35,11 @@ use types::{
     Configuration, ConfigurationChange, EntryKind, HardState, Index, Instant, LogPosition, PeerId, Term,
 };
 
+use self::state::{ElectionClock, Forced, Outbox, Persistence, Retry, RoleState};
 use crate::{
     Error, OwnOptions, PeerStatus, Result, Role, SnapshotOutcome, Status, configurations::Configurations,
     log::Log, progress::Progress,
 };
-
-use state::{ElectionClock, Forced, Outbox, Persistence, Retry, RoleState};
 
 /// A reason to refuse a message. Refusals are counted and logged, never answered.
 type Refused = std::result::Result<(), &'static str>;
@@ -381,6 +379,20 @@ impl RaftGroup {
             ),
             peers,
         }
+    }
+
+    /// Records that the log is committed up to `index`, as the log of another group says. The other peers of this group
+    /// may be gone already, so that no leader could say it. This peer ceases to lead. Returns `false`, and does nothing,
+    /// if its log is shorter.
+    pub fn conclude(&mut self, now: Instant, index: Index) -> bool {
+        if index > self.log.last().index {
+            return false;
+        }
+        if !matches!(self.role, RoleState::Follower(_)) {
+            self.become_follower(now, self.hard_state.term, None);
+        }
+        self.set_commit(index);
+        true
     }
 }
 

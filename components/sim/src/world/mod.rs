@@ -7,7 +7,6 @@
 //! ```
 
 mod agenda;
-mod barriers;
 mod call;
 pub mod clock;
 mod faults;
@@ -37,13 +36,17 @@ use std::{
 use bytes::Bytes;
 use engine::{KvEngine, LogEngine};
 use raft::MessageBody;
-use store::{Lane, RegionStatus, SnapshotMessage, SnapshotStatus, Store, StoreMessage, Unreachable};
-use types::{ClusterVersion, Incarnation, RegionId, StoreId, StoreRecord, StoreSurvey, Token};
+use store::{
+    BarrierId, BarrierMessage, BarrierRequest, Lane, RegionStatus, SnapshotMessage, SnapshotStatus, Store,
+    StoreMessage, Unreachable,
+};
+use types::{
+    ClusterVersion, Incarnation, RegionId, StoreId, StoreRecord, StoreSurvey, Token, txn::Timestamp,
+};
 
 pub(crate) use self::process::KnownSettings;
 pub use self::{
     agenda::Alarm,
-    barriers::BarrierFault,
     call::{AnswerBody, Answered, Call, CallBody, CallId},
     faults::Counters,
     host::Clocks,
@@ -683,4 +686,38 @@ fn carried(message: &StoreMessage) -> StoreMessage {
 /// Returns whether a message reports that a snapshot was received completely.
 fn is_snapshot_end(message: &StoreMessage) -> bool {
     matches!(message, StoreMessage::Snapshot(SnapshotMessage::Ack(ack)) if ack.status == SnapshotStatus::Done)
+}
+
+/// A deliberate fault in the read barriers of followers. The checks of transactions must find it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum BarrierFault {
+    /// A barrier is a plain read index, which leaves `max_ts` as it is.
+    IgnoresMaxTs,
+    /// A barrier raises `max_ts`, but does not wait for the prewrites in flight.
+    IgnoresPrewrites,
+}
+
+impl World {
+    /// Gives all later barriers this fault, or none.
+    pub fn set_barrier_fault(&mut self, fault: Option<BarrierFault>) {
+        self.barrier_fault = fault;
+    }
+
+    /// Returns the messages to a machine as the fault leaves them.
+    fn break_barriers(&self, to: HostId, mut messages: Vec<StoreMessage>) -> Vec<StoreMessage> {
+        let Some((fault, store)) = self.barrier_fault.zip(self.store(to)) else { return messages };
+        let mut twins = Vec::new();
+        for message in &mut messages {
+            let StoreMessage::Barrier(BarrierMessage::Request(request)) = message else { continue };
+            if fault == BarrierFault::IgnoresPrewrites {
+                // A twin goes first and raises `max_ts`, without a wait for placement. No follower awaits its response.
+                store.note_timestamp(request.ts.0);
+                let twin = BarrierRequest { id: BarrierId { number: 0, ..request.id }, ..*request };
+                twins.push(StoreMessage::Barrier(BarrierMessage::Request(twin)));
+            }
+            request.ts = Timestamp::ZERO;
+        }
+        twins.extend(messages);
+        twins
+    }
 }

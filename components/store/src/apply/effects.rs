@@ -17,9 +17,9 @@ use crate::{
     limits::APPLY_BATCH_BYTES_MAX,
     load::Tally,
     mail::ReachedCommand,
-    request::{Proposal, Responder, read::ConfirmedRead},
+    request::{Proposal, RequestContext, Responder, read::ConfirmedRead},
     stages::StageTimes,
-    txn::{Contention, max_ts::Claim, unfinished},
+    txn::{Contention, max_ts::Claim},
 };
 
 #[derive(Default)]
@@ -105,17 +105,14 @@ impl Effects {
     ) -> Option<Responder<Outcome>> {
         self.contention.count(&command, outcome);
         if let TxnOutcome::Unfinished(rest) = outcome {
-            self.unfinished.push(unfinished::rest_of(region_id, owner, &command, rest.clone(), responder));
+            self.unfinished.push(rest_of(region_id, owner, &command, rest.clone(), responder));
             return None;
         }
         let TxnCommand::LockKeys(request) = &command else { return Some(responder) };
         let start_ts = request.start_ts;
         let (attempt, responder) = match outcome.first_error() {
             Some(KeyError::Locked(lock)) if !request.wait.is_zero() => (
-                Attempt::Waits(
-                    lock.key.clone(),
-                    Box::new(unfinished::again(region_id, owner, command, responder)),
-                ),
+                Attempt::Waits(lock.key.clone(), Box::new(again(region_id, owner, command, responder))),
                 None,
             ),
             Some(KeyError::Conflict(conflict)) => {
@@ -135,4 +132,33 @@ impl Effects {
         metrics::counter!(names::APPLY_ENTRIES).increment(std::mem::take(&mut self.entry_count));
         metrics::counter!(names::APPLY_REQUESTS).increment(std::mem::take(&mut self.request_count));
     }
+}
+
+/// Returns the proposal of the rest of a command that is too large for one entry. The leader proposes it before it answers.
+fn rest_of(
+    region_id: RegionId,
+    owner: u64,
+    command: &TxnCommand,
+    rest: TxnCommand,
+    responder: Responder<Outcome>,
+) -> Proposal {
+    let responder = if let (TxnCommand::Prewrite(_), TxnCommand::Commit(commit)) = (command, &rest) {
+        // Its locks are committed. Readers take their values, and a lock resolver ends those that the rest leaves.
+        let outcome = TxnOutcome::Prewritten { min_commit_ts: Timestamp::ZERO, commit_ts: commit.commit_ts };
+        Responder::new(move |_| responder.reply(Ok(outcome.into())))
+    } else if command.locking_ts().is_some() {
+        // A transaction that lacks a lock is not committed.
+        responder
+    } else {
+        // The primary may be committed by now.
+        let unknown = |_| Error::Undetermined("a large commit was interrupted");
+        Responder::new(move |result: Result<Outcome>| responder.reply(result.map_err(unknown)))
+    };
+    again(region_id, owner, rest, responder)
+}
+
+/// Returns a further proposal for a request that the store has accepted, which an overload therefore spares.
+fn again(region_id: RegionId, owner: u64, command: TxnCommand, responder: Responder<Outcome>) -> Proposal {
+    let context = RequestContext { region_id, is_light: true, ..RequestContext::default() };
+    Proposal { context, request: Request { owner, ..command.into() }, responder }
 }

@@ -6,7 +6,6 @@
 
 mod applier;
 pub(crate) mod catch_up;
-mod digest;
 mod effects;
 mod expiry;
 mod fence;
@@ -16,19 +15,20 @@ mod operations;
 mod sessions;
 mod size;
 mod timetable;
-mod token_waits;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use actor::{Clock, Now, Worker, give_back};
 use engine::{KvEngine, StoreIdent};
-use types::{Instant, RegionId};
+use kv::{RegionTime, rows::RegionRows};
+use types::{Digest, DigestCommand, Instant, RegionId, WallTime};
+use xxhash_rust::xxh3::Xxh3;
 
 pub(crate) use self::{
     applier::{Applier, ApplyError},
     catch_up::catch_up,
 };
-use self::{effects::Effects, lock_waits::Waits, token_waits::TokenWaits};
+use self::{effects::Effects, lock_waits::Waits};
 use crate::{
     background::Background,
     damage::{Cause, Damage},
@@ -39,8 +39,9 @@ use crate::{
     isolate::Isolator,
     journal::{Journals, Waiter},
     ledger::Ledger,
+    limits::{ENGINE_SNAPSHOT_OVERDUE, TOKEN_LOOK_INTERVAL},
     load::Loads,
-    mail::{AppliedNotice, ApplyMail, CommittedEntries, JournalMail, OperationMail, RaftMail},
+    mail::{AppliedNotice, ApplyMail, CommittedEntries, Hashing, JournalMail, OperationMail, RaftMail},
     ports::PlacementClient,
     router::Router,
     shared::{Shared, parts},
@@ -311,6 +312,78 @@ impl ApplyWorker {
         }
         for (region_id, reads) in reads {
             self.parts.router.send_confirmed(region_id, reads);
+        }
+    }
+}
+
+impl Applier {
+    /// Hands the region's rows to the scrubber. The engine has all that is applied, which ends with the command.
+    pub(crate) fn begin_digest(&self, command: DigestCommand, parts: &Parts) {
+        let DigestCommand { began, is_urgent, skips_files } = command;
+        assert!(!self.is_halted && !self.is_paused(), "a digest covers every entry up to its command");
+        let (region_id, peer_id) = (self.region.id, self.view.read(|view| view.peer.id));
+        let (index, own_since) = (self.state.position.index, self.state.own_since);
+        // A snapshot leaves out no row that is live at this time, so all peers have the same ones.
+        let time = RegionTime { clock: self.state.region_clock, present: WallTime(0) };
+        let rows = RegionRows::new(region_id, &self.region.range);
+        parts.router.scrubber.send(Box::new(Hashing {
+            digest: Digest {
+                region_id,
+                peer_id,
+                began,
+                index,
+                hash: 0,
+                own_since,
+                copied_from: Some(self.state.copied_from).filter(|id| id.0 != 0),
+            },
+            is_urgent,
+            snapshot: Some(parts.kv.bulk_snapshot()),
+            overdue_at: parts.clock.monotonic() + ENGINE_SNAPSHOT_OVERDUE,
+            files: parts.kv.file_reader().filter(|_| !skips_files),
+            due_at: Instant::ZERO,
+            unread: rows.ranges().cloned().collect(),
+            walk: RegionRows::compared(region_id, &self.region.range).walk_live(time),
+            hasher: Xxh3::new(),
+        }));
+    }
+}
+
+/// The regions in which reads wait for an index that may never come. A client's token may be of another cluster, or
+/// of the future. A leader confirms a barrier also for a follower that gets no entries.
+#[derive(Default)]
+struct TokenWaits {
+    regions: BTreeSet<RegionId>,
+    /// The time of the next look at them.
+    look_at: Instant,
+}
+
+impl TokenWaits {
+    fn note(&mut self, region_id: RegionId, now: Instant) {
+        if self.regions.is_empty() {
+            self.look_at = now + TOKEN_LOOK_INTERVAL;
+        }
+        self.regions.insert(region_id);
+    }
+
+    fn deadline(&self) -> Option<Instant> {
+        (!self.regions.is_empty()).then_some(self.look_at)
+    }
+}
+
+impl ApplyWorker {
+    /// Refuses the reads that have waited for too long.
+    fn end_token_waits(&mut self) {
+        if self.token_waits.deadline().is_none_or(|deadline| self.now < deadline) {
+            return;
+        }
+        for region_id in std::mem::take(&mut self.token_waits.regions) {
+            let Some(applier) = self.regions.get_mut(&region_id) else { continue };
+            for read in applier.take_late_reads(self.now) {
+                read.request.responder.reply(Err(Error::DataNotReady(region_id)));
+            }
+            if applier.has_token_reads() {
+                self.token_waits.note(region_id, self.now);
+            }
         }
     }
 }

@@ -31,7 +31,6 @@ mod dead_rows;
 mod follower;
 mod long;
 mod replica;
-mod round_snapshot;
 mod unconfirmed;
 
 use std::sync::{Arc, atomic::Ordering};
@@ -44,14 +43,13 @@ use kv::{
 };
 use metrics::{Counter, counter};
 use telemetry::names;
-use types::{Answer, Feature, Index, Instant, Region, RegionId, Token, txn::TxnAnswer};
+use types::{Answer, Feature, Index, Instant, LogPosition, Region, RegionId, Token, txn::TxnAnswer};
 
 pub(crate) use self::long::DiskReader;
 use self::{
     dead_rows::report_dead_rows,
     follower::{Barriers, Target, find_follower_route},
     replica::find_own_route,
-    round_snapshot::RoundSnapshot,
     unconfirmed::Unconfirmed,
 };
 use crate::{
@@ -63,7 +61,7 @@ use crate::{
     background::Background,
     config::Config,
     damage::Damage,
-    disk::version::ActiveVersion,
+    disk::{codec::ApplyState, version::ActiveVersion},
     error::{Error, Result},
     health::state::own::{OwnHealth, wall_lead_ms},
     lease::view::{LeaseView, Supporters},
@@ -561,6 +559,41 @@ impl Counters {
             ReadProof::Applied => &self.applied,
             ReadProof::Barrier => &self.follower,
         }
+    }
+}
+
+/// An engine snapshot that serves all reads of a round.
+///
+/// Taking a snapshot for each read would cost too much, so the reads of a round share one. It may be ahead of the views,
+/// because appliers write before they publish. A token must cover all that its answer shows, so its position comes from the
+/// snapshot itself unless the region has nothing left to apply.
+struct RoundSnapshot<'a> {
+    snapshot: &'a Arc<dyn KvSnapshot>,
+    without_waiting: Box<dyn KvSnapshot + 'a>,
+    /// The region whose position was read last, since most reads of a round are of few regions.
+    last: Option<(RegionId, LogPosition)>,
+}
+
+impl<'a> RoundSnapshot<'a> {
+    fn new(snapshot: &'a Arc<dyn KvSnapshot>) -> RoundSnapshot<'a> {
+        RoundSnapshot { snapshot, without_waiting: snapshot.without_waiting(), last: None }
+    }
+
+    /// Returns the state of a region that the snapshot shows. The indexes are those of the region's view after the
+    /// snapshot was taken. `None`: it cannot be read, and the client must not rely on it.
+    fn token(&mut self, region: &Region, applied: LogPosition, commit_index: Index) -> Option<Token> {
+        // An entry is published as committed before it is applied, and as applied afterwards. So if the two indexes are
+        // equal, the snapshot shows nothing behind them.
+        if applied.index >= commit_index {
+            return Some(Token::new(region, applied));
+        }
+        if let Some((_, position)) = self.last.filter(|(region_id, _)| *region_id == region.id) {
+            return Some(Token::new(region, position));
+        }
+        let row = ApplyState::read(region.id, |key| self.snapshot.get(key));
+        let position = row.ok()??.position;
+        self.last = Some((region.id, position));
+        Some(Token::new(region, position))
     }
 }
 

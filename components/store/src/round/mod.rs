@@ -5,37 +5,34 @@
 //! larger the next batch is. Two rules fix the order of the steps: the views show a round's state before any of its messages
 //! leaves, and a vote or an acknowledgement leaves only when the log batch is durable.
 
-mod client_ids;
 mod disputes;
-mod hold;
 mod operations;
 mod other_stores;
 mod timestamps;
-mod truncation;
 
 use std::{collections::BTreeSet, sync::Arc};
 
 use actor::{Now, Worker, give_back};
 use raft::MessageBody;
 use telemetry::names;
-use types::{Instant, RegionId, StoreId, Term};
+use types::{Index, Instant, LogPosition, RegionId, StoreId, Term};
 
+use self::disputes::Disputes;
 pub(crate) use self::disputes::saved_disputes;
-use self::{disputes::Disputes, hold::HeldRegions};
 use crate::{
     admission::waiting::{drop_request, is_awaited},
-    disk::space::Space,
+    disk::{codec::ApplyState, space::Space},
     error::Error,
     health::{
         hand_over::HandOver,
         state::{other_stores::OtherStores, own::StoreTime},
     },
     lease::{self, LeaseClock, Support},
-    limits::TERM_WARNING_INTERVAL,
+    limits::{LOG_STORE_KEPT_BYTES_MAX, LOG_STORE_LAG_BYTES_MAX, TERM_WARNING_INTERVAL},
     mail::{AppliedNotice, LivenessMail, LogTask, RaftMail},
     message::{RaftEnvelope, StoreMessage},
     operation::{self, Context, Lifecycle},
-    peer::{Peer, ProposedCounts},
+    peer::{LogRoom, Peer, ProposedCounts},
     ports::{LeadChanges, Transport},
     replica::{Driven, PeerMap, Replica, RoundOutput},
     request::{Admitted, PendingRead, admin::Compaction, check::no_peer},
@@ -484,4 +481,92 @@ impl ReportedLeader {
             shared.placement.on_placement_leader(leader, led_here);
         }
     }
+}
+
+/// One raft worker's part in the hold of a backup's cut.
+#[derive(Default)]
+struct HeldRegions {
+    /// The end of the hold, while there is one.
+    until: Option<Instant>,
+    /// The regions with writes that wait for it.
+    regions: BTreeSet<RegionId>,
+}
+
+impl HeldRegions {
+    /// Returns whether the hold keeps writes of this peer waiting.
+    fn keeps(&mut self, now: Instant, peer: &mut Peer) -> bool {
+        let is_kept =
+            self.until.is_some() && peer.region_id() != RegionId::PLACEMENT && peer.pause_writes(now);
+        if is_kept {
+            self.regions.insert(peer.region_id());
+        }
+        is_kept
+    }
+
+    fn deadline(&self) -> Option<Instant> {
+        self.until
+    }
+}
+
+impl RaftWorker {
+    /// Notes whether the store holds its writes. At the end of a hold the round proposes those that have waited.
+    fn follow_hold(&mut self, now: Instant) {
+        let until = self.shared.hold.until(now);
+        match (std::mem::replace(&mut self.held.until, until), until) {
+            // Followers then reach the same state, and can stand in for a leader's store that dies during the backup.
+            (None, Some(_)) => scope!(self).for_each_peer(|peer| peer.group_mut().announce_commits()),
+            (Some(_), None) => {
+                for region_id in std::mem::take(&mut self.held.regions) {
+                    scope!(self).with_peer(region_id, |peer| _ = peer.pause_writes(now));
+                }
+            }
+            (None, None) | (Some(_), Some(_)) => {}
+        }
+        assert!(until.is_some() || self.held.regions.is_empty(), "no write waits for a hold that has ended");
+    }
+
+    /// Truncates logs after a flush. A log is the redo log of the KV engine, so only flushed entries may go. Regions without a
+    /// log are not visited.
+    fn on_flushed(&mut self, now: Instant) {
+        let with_log = std::mem::take(&mut self.with_log);
+        let peers = with_log.iter().filter_map(|region_id| self.peers.get(region_id));
+        let (mut log_bytes, mut catch_up_bytes) = (0, 0);
+        for peer in peers {
+            *if peer.keeps_log_for_snapshot() { &mut catch_up_bytes } else { &mut log_bytes } +=
+                peer.log_bytes();
+        }
+        let worker_count = self.shared.config.raft_worker_count as u64;
+        let room = LogRoom {
+            kept_bytes: LOG_STORE_KEPT_BYTES_MAX / worker_count / with_log.len().max(1) as u64,
+            may_wait: self.space == Space::Ample && log_bytes <= LOG_STORE_LAG_BYTES_MAX / worker_count,
+            // A store sends few snapshots at a time, and one may need more than its worker's share.
+            may_catch_up: self.space == Space::Ample && catch_up_bytes <= LOG_STORE_LAG_BYTES_MAX,
+        };
+        for region_id in with_log {
+            let Some(peer) = self.peers.get_mut(&region_id) else { continue };
+            let Some(position) = flushed_position(&self.shared, region_id) else { return };
+            if position.index > Index(0) {
+                peer.truncate_log(now, &self.shared, position, room, &mut self.out);
+            }
+            peer.note_log_again(&mut self.with_log);
+        }
+    }
+
+    fn compact(&mut self, region_id: RegionId) -> Result<u64, Error> {
+        let peer = self.peers.get_mut(&region_id).ok_or(Error::RegionNotFound(region_id))?;
+        let flushed = flushed_position(&self.shared, region_id).ok_or(Error::Stopping)?;
+        Ok(peer.compact_log(&self.shared, flushed, &mut self.out))
+    }
+}
+
+/// Returns the last entry of a region whose effect is flushed; `None` if the engine has failed.
+fn flushed_position(shared: &Shared, region_id: RegionId) -> Option<LogPosition> {
+    let flushed = ApplyState::read(region_id, |key| shared.kv.get_flushed(key));
+    Some(
+        shared
+            .damage
+            .or_damage(region_id, "read the flushed apply state", flushed)?
+            .unwrap_or_default()
+            .position,
+    )
 }

@@ -7,16 +7,12 @@
 //! | `max_ts.rs` | chooses commit timestamps that no read has passed |
 //! | `../handle/txn/barriers.rs` | orders the reads of followers like the leader's own |
 //! | `../apply/lock_waits.rs` | lets requests wait for locks, the oldest first |
-//! | `unfinished.rs` | goes on with steps that take several entries |
 //! | `gates.rs` | keeps prewrites from a range that is being deleted beside a feed |
-//! | `pushes.rs` | lets watches pass the locks of long transactions |
 //! | `../job/collector.rs` | removes old versions, and archives deletions |
 
 pub(crate) mod gates;
 pub(crate) mod max_ts;
-mod pushes;
 pub(crate) mod unconfirmed;
-pub(crate) mod unfinished;
 
 use std::{
     collections::BTreeMap,
@@ -28,11 +24,11 @@ use parking_lot::Mutex;
 use telemetry::names;
 use types::{
     Instant, RegionId, Term,
-    txn::{KeyError, SafePoints, Timestamp, TxnCommand, TxnOutcome, Wait},
+    txn::{KeyError, Lock, SafePoints, Timestamp, TxnCommand, TxnOutcome, Wait},
 };
 
-use self::{gates::Gates, max_ts::MaxTsTable, pushes::Pushes, unconfirmed::Unconfirmed};
-use crate::view::ViewState;
+use self::{gates::Gates, max_ts::MaxTsTable, unconfirmed::Unconfirmed};
+use crate::{limits::PUSH_LIFE_MS, view::ViewState};
 
 /// The place of a request in the queues: region, key, start timestamp, and a number of its own.
 pub(crate) type Place = (RegionId, Bytes, Timestamp, u64);
@@ -134,5 +130,27 @@ impl Txns {
 
     pub(crate) fn gc_safe_point(&self) -> Timestamp {
         Timestamp(self.gc_safe_point.load(Ordering::Relaxed))
+    }
+}
+
+/// The timestamp after which a transaction commits, if at all, by its start timestamp and its primary.
+///
+/// A push raises only the lock of the primary. Raising every lock would write a large transaction anew each second, so the store
+/// remembers the primary's answer for the other locks. It stays true for good, and losing it only delays a watch until the next push.
+#[derive(Default)]
+pub(crate) struct Pushes(Mutex<BTreeMap<(Timestamp, Bytes), Timestamp>>);
+
+impl Pushes {
+    pub(crate) fn note(&self, lock: &Lock, ts: Timestamp) {
+        let mut pushes = self.0.lock();
+        pushes.retain(|_, other| other.time().0 + PUSH_LIFE_MS > ts.time().0);
+        // A slice would keep the page of locks in memory.
+        let known = pushes.entry((lock.start_ts, Bytes::copy_from_slice(&lock.primary))).or_default();
+        *known = ts.max(*known);
+    }
+
+    /// Returns the least commit timestamp that the pushes leave to a lock.
+    pub(crate) fn least_commit_ts(&self, lock: &Lock) -> Timestamp {
+        self.0.lock().get(&(lock.start_ts, lock.primary.clone())).map_or(Timestamp::ZERO, |ts| ts.next())
     }
 }

@@ -7,7 +7,6 @@ mod pace;
 mod pair;
 mod pause;
 mod progress;
-mod pulse;
 mod speed;
 mod threads;
 
@@ -26,7 +25,6 @@ use self::{
     clock::{OtherClocks, WallClock},
     fitness::Fitness,
     pair::OtherStore,
-    pulse::Pulse,
 };
 use crate::{
     config::Config,
@@ -40,7 +38,7 @@ use crate::{
     lease::SupportExchange,
     limits::{
         ANSWER_HELD_MAX, DIGEST_INTERVAL, MANY_STORES, PROBE_INTERVAL, PROBE_INTERVAL_AT_REST,
-        PROBE_INTERVAL_RARE, STORE_HEARTBEAT_INTERVAL_MAX, WEDGED_AFTER,
+        PROBE_INTERVAL_RARE, PULSE_INTERVAL, STORE_HEARTBEAT_INTERVAL_MAX, WEDGED_AFTER,
     },
     mail::{LivenessMail, LogTask, RaftMail, Unreachable},
     message::{
@@ -440,5 +438,50 @@ impl Worker for Liveness {
             .filter_map(|store| store.given_support.deadline())
             .chain([self.next_heartbeat])
             .min()
+    }
+}
+
+/// The last question to a raft worker, and its last answer. The worker answers when it reads its mail.
+///
+/// Store heartbeats come from another thread, and would go on while a raft worker hangs. Idle followers would then wait for
+/// its leaders for ever. So a store sends no heartbeats while one of its raft workers has not answered for too long.
+#[derive(Clone, Copy, Debug)]
+struct Pulse {
+    asked_number: u64,
+    asked_at: Instant,
+    answered_number: u64,
+    /// True if it had nothing to do when it answered last.
+    is_at_rest: bool,
+}
+
+impl Pulse {
+    fn new(now: Instant) -> Pulse {
+        Pulse { asked_number: 0, asked_at: now, answered_number: 0, is_at_rest: false }
+    }
+
+    /// Returns the number of the next question, if it is time for one. Only one question waits at a time, so that an
+    /// actor that hangs does not find thousands of them later.
+    fn request(&mut self, now: Instant) -> Option<u64> {
+        let is_due = self.answered_number == self.asked_number && now.since(self.asked_at) >= PULSE_INTERVAL;
+        is_due.then(|| {
+            self.asked_number += 1;
+            self.asked_at = now;
+            self.asked_number
+        })
+    }
+
+    fn on_answer(&mut self, number: u64, is_at_rest: bool) {
+        self.answered_number = self.answered_number.max(number);
+        self.is_at_rest = is_at_rest;
+    }
+
+    /// Returns whether the last question has waited for longer than this.
+    fn is_silent(&self, now: Instant, timeout: Duration) -> bool {
+        self.answered_number < self.asked_number && now.since(self.asked_at) > timeout
+    }
+
+    /// Excuses a delay of the whole store, which is no evidence against one of its actors.
+    fn forgive(&mut self, lateness: Duration) {
+        self.asked_at += lateness;
     }
 }

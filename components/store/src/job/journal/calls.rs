@@ -15,8 +15,8 @@ use kv::{
     txn::codec::LockRow,
 };
 use types::{
-    Feature, KeyRange, Region,
-    feed::{JournalAnswer, JournalCall, JournalStep, Position, Row, RowPage},
+    Fault, Feature, Index, KeyRange, PeerRole, Region,
+    feed::{JournalAnswer, JournalCall, JournalStep, Position, Row, RowPage, TrimmedRegion},
     txn::Timestamp,
 };
 
@@ -24,7 +24,6 @@ use super::{
     Parts,
     backlogs::{Backlogs, Reading},
     leadership::{Call, Leadership},
-    replicas,
 };
 use crate::{
     error::{Error, Result},
@@ -134,7 +133,7 @@ fn read(
         return Ok(answer);
     }
     for (region, _) in covered.regions.extract_if(.., |(_, journal)| journal.floor > call.after) {
-        answer.trimmed.push(replicas::describe(&region, parts).ok_or(Error::RegionNotFound(region.id))?);
+        answer.trimmed.push(describe(&region, parts).ok_or(Error::RegionNotFound(region.id))?);
     }
     covered.fill(answer, call, backlogs, parts)
 }
@@ -142,8 +141,7 @@ fn read(
 fn recall(call: &JournalCall, backlogs: &mut Backlogs, parts: &Parts) -> Result<JournalAnswer> {
     let asked = BTreeMap::from_iter(call.trimmed.iter().map(|it| (it.region_id, it)));
     let views = Vec::from_iter(asked.keys().filter_map(|id| parts.views.find(*id)));
-    let mut covered =
-        Covered::take(&views, |state, _| replicas::proof(state, asked[&state.region_id]), parts);
+    let mut covered = Covered::take(&views, |state, _| proof(state, asked[&state.region_id]), parts);
     covered.regions.retain(|(_, journal)| journal.floor <= call.after);
     covered.regions.sort_by(|(left, _), (right, _)| left.range.start_key.cmp(&right.range.start_key));
     // A replica that only lags is in neither list, and is asked again.
@@ -301,4 +299,35 @@ fn failed(region: Option<&Region>, error: engine::Error, parts: &Parts) -> Error
     let error = kv::Error::from(error);
     region.into_iter().for_each(|region| _ = parts.damage.note(region.id, &error));
     Error::Refused(format!("the journal cannot be read: {error}"))
+}
+
+/// Describes a region that this store leads. A watch waits for the stores that it names, so they must be able to answer.
+fn describe(region: &Region, parts: &Parts) -> Option<TrimmedRegion> {
+    // The view's commit index is written before an applier gets the entry.
+    let (index, own) = parts.views.find(region.id)?.read(|state| (state.commit_index, state.peer.id));
+    let condition = parts.health.condition.lock();
+    let is_failing = |fault| [Fault::Full, Fault::Stuck, Fault::ReadsStuck, Fault::CutOff].contains(&fault);
+    let voters = region.peers.iter().filter(|peer| peer.id != own && peer.role != PeerRole::Learner);
+    let store_ids = voters.map(|peer| peer.store_id).filter(|id| {
+        let mut unfit = condition.unfit_stores.iter().filter(|(other, _)| other == id);
+        !condition.suspected.contains(id)
+            && !unfit.any(|(_, unfitness)| Fault::all(*unfitness).any(is_failing))
+    });
+    Some(TrimmedRegion {
+        region_id: region.id,
+        version: region.epoch.version,
+        index,
+        store_ids: store_ids.collect(),
+    })
+}
+
+/// Returns a value if the replica has reached its leader's state. The value changes when a snapshot or a split replaces the data.
+///
+/// The leader has every row up to a resolved position, and names its epoch version and commit index. Apply is deterministic, so a
+/// replica that has reached both has written the same rows. It need not know whether that leader still leads.
+fn proof(state: &ViewState, leaders: &TrimmedRegion) -> Option<Index> {
+    let has_reached = state.region.as_ref().is_some_and(|region| region.epoch.version == leaders.version)
+        && state.applied.index >= leaders.index;
+    (has_reached && !state.is_installing() && !state.is_frozen() && !state.is_quarantined)
+        .then_some(state.installing_to)
 }

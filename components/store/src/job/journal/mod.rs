@@ -6,7 +6,6 @@
 mod backlogs;
 mod calls;
 mod leadership;
-mod replicas;
 mod trim;
 
 use std::{sync::Arc, time::Duration};

@@ -1,21 +1,26 @@
 //! One store's part in the recovery of lost majorities (decision 0033). The store reports its peers ([`survey`]) and carries
 //! out orders; `placement::core::recovery` decides which.
 
-mod bootstrap;
-mod force;
 mod survey;
 
-use types::{RecoveryOrder, Region, RegionId};
+use std::sync::Arc;
 
-pub(super) use self::{bootstrap::on_bootstrap, force::on_force};
+use actor::Now;
+use engine::{LifecycleChange, LifecycleRecord};
+use types::{PeerId, RecoveryOrder, Region, RegionId};
+
+use super::{Context, Host, Peers, create, rows::write_record};
 use crate::{
+    apply::ApplyWorker,
     error::{Error, Result},
     handle::Store,
-    mail::OperationMail,
+    mail::{ApplyMail, Birth, Effect, OperationMail, SplitStage, UpkeepMail},
+    replica::Replica,
     request::{
         Responder,
         admin::{AdminAction, AdminRequest},
     },
+    view::RegionView,
 };
 
 impl Store {
@@ -59,5 +64,70 @@ impl Store {
             action: AdminAction::DestroyPeer(without),
             responder: Responder::new(drop),
         });
+    }
+}
+
+/// Begins an election without the lost stores. Every refusal is temporary or shows in the next survey, so it is only logged.
+pub(super) fn on_force(host: &mut Host<'_, impl Peers>, now: Now, region_id: RegionId, absent: &[PeerId]) {
+    let lost_stores = &host.shared.lost_stores;
+    if let Some(living) = lost_stores.living(now.monotonic) {
+        tracing::warn!(region = region_id.0, %living, "no leader is forced: a lost store may still be alive");
+        return;
+    }
+    let Some(peer) =
+        host.peers.get_mut(&region_id).filter(|peer| !peer.group().is_forcing() && !peer.is_quarantined())
+    else {
+        return;
+    };
+    let Some((_, last)) = peer.group().configurations().last() else { return };
+    if !last.peers.iter().any(|peer| lost_stores.is_lost(peer.store_id)) {
+        return;
+    }
+    let is_lost =
+        |peer: &&types::PeerIdentity| lost_stores.is_lost(peer.store_id) || absent.contains(&peer.id);
+    let lost: Vec<_> = last.peers.iter().filter(is_lost).map(|peer| peer.id).collect();
+    peer.probe(now.monotonic);
+    match peer.force_leader(now.monotonic, &lost) {
+        Ok(()) => {
+            tracing::warn!(region = region_id.0, ?lost, "this replica campaigns without the lost ones")
+        }
+        Err(error) => tracing::info!(region = region_id.0, %error, "no leader is forced"),
+    }
+    host.peers.touch(region_id);
+}
+
+/// Records the beginning of a region for keys whose every copy was lost, with the first state of its peer.
+pub(super) fn on_bootstrap(host: &mut Host<'_, impl Peers>, region: Region) {
+    let region_id = region.id;
+    let Some(me) = region.find_peer_on(host.shared.ident.store_id) else { return };
+    let is_taken = host.peers.get(&region_id).is_some() || host.is_barred(region_id, me.id);
+    if is_taken || host.shared.directory.reserve(&region).is_none() {
+        tracing::info!(region = region_id.0, "no region is bootstrapped: its place is taken");
+        return;
+    }
+    host.lifecycle.expected.insert(region_id);
+    let birth = Birth::of_bootstrap(host.shared.ident.cluster_id, &region, me);
+    host.out.write_state(region_id, birth.raft_state());
+    let change = LifecycleChange::Create { regions: vec![region] };
+    host.record(region_id, None, change, |record| Effect::Bootstrap { record, birth });
+}
+
+impl ApplyWorker {
+    /// Writes the rows of the region, shows it to everyone, and lets its peer begin.
+    pub(super) fn bootstrap(&mut self, record: LifecycleRecord, birth: Birth) {
+        let written = write_record(&*self.parts.kv, &record, |rows| {
+            create::write_effect(self.ident.cluster_id, &record.change, rows);
+            Ok(())
+        });
+        if self.parts.damage.or_damage(birth.region.id, "bootstrap a region", written).is_none() {
+            return;
+        }
+        let region = Arc::clone(&birth.region);
+        self.parts.views.insert(region.id, RegionView::new(birth.view()));
+        self.parts.directory.set(&region);
+        self.parts.directory.release(region.id);
+        self.parts.router.send_apply(region.id, ApplyMail::Open(region.id));
+        self.parts.router.send_operation(region.id, OperationMail::Split(SplitStage::Born(Box::new(birth))));
+        self.parts.router.upkeep.send(UpkeepMail::RecordApplied(Box::new(record)));
     }
 }

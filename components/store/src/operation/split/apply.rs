@@ -1,15 +1,16 @@
 //! The effect of a split on the data: new descriptors, while every key stays where it is.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{collections::BTreeMap, ops::ControlFlow, sync::Arc};
 
 use engine::{BornRegion, KvBatch, KvEngine, LifecycleChange, LifecycleRecord};
-use kv::keys;
-use types::{PastEnd, Region, SplitTrace};
+use kv::keys::{self, Key};
+use types::{PastEnd, Region, RegionId, SplitTrace};
 
-use super::{birth::first_position, sessions::copy_sessions};
+use super::birth::first_position;
 use crate::{
     apply::ApplyWorker,
     disk::codec::{self, ApplyState, RegionRow},
+    limits::SESSION_COPY_BYTES,
     mail::{ApplyMail, Birth, OperationMail, SplitStage, UpkeepMail},
     operation::{
         journal,
@@ -141,4 +142,24 @@ fn past_ends(kv: &dyn KvEngine, parent: &Region, children: &[BornRegion]) -> eng
     }
     keep_past_ends(&mut ends);
     Ok(ends)
+}
+
+/// Copies all sessions of the parent to each child that begins on this store, for a client may repeat any of its last writes to
+/// any child. They may take several batches. That is safe: the children do not exist yet, and a replay writes the same rows again.
+fn copy_sessions(kv: &dyn KvEngine, parent: RegionId, children: &[BornRegion]) -> engine::Result<()> {
+    let range = keys::session_range(parent);
+    let (mut batch, mut written) = (KvBatch::new(), Ok(()));
+    kv.snapshot().scan(&range.start_key, &range.end_key, false, &mut |key, value| {
+        let Some(Key::Session(_, row)) = keys::parse(key) else { return ControlFlow::Continue(()) };
+        for child in children.iter().filter(|child| !child.is_dropped) {
+            batch.put(&[&keys::session_key(child.region.id, row)], &[value]);
+        }
+        if batch.size_bytes() >= SESSION_COPY_BYTES {
+            written = kv.write(&batch);
+            batch.clear();
+        }
+        if written.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+    })?;
+    written?;
+    if batch.is_empty() { Ok(()) } else { kv.write(&batch) }
 }

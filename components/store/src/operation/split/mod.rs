@@ -29,7 +29,6 @@ mod birth;
 mod oversized;
 mod plan;
 mod record;
-mod sessions;
 
 use actor::Now;
 use types::{RegionCommand, RegionId};
