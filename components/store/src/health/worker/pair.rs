@@ -149,8 +149,7 @@ impl OtherStore {
         }
         (self.unfitness, self.sync_micros) = (heartbeat.unfitness, heartbeat.sync_micros);
         let lead_ms = own::wall_lead_ms(Now { monotonic: now, wall: heartbeat.wall });
-        // A sender that does not know the field leaves the wall time at zero.
-        let has_gained = heartbeat.wall > WallTime(0) && self.clock.on_heartbeat(now, lead_ms);
+        let has_gained = self.clock.on_heartbeat(now, lead_ms);
         self.clock.error_ms = heartbeat.clock_error_ms;
         let is_in_a_row = now.since(self.heard_at) <= SUSPECT_AFTER;
         self.heard_incarnation = heartbeat.incarnation;
