@@ -161,7 +161,7 @@ fn no_path_of_a_machine_is_named() {
 }
 
 /// The documentation must not list a metric that nothing records. The load generator only reads metrics, so it does not
-/// count.
+/// count. Only a metric whose help says that it is always zero needs no recorder.
 #[test]
 fn every_documented_metric_is_recorded() {
     let (names, others): (Vec<_>, Vec<_>) =
@@ -173,7 +173,8 @@ fn every_documented_metric_is_recorded() {
         (rest.contains("Counter") || rest.contains("Gauge") || rest.contains("Histogram"))
             .then(|| name.to_owned())
     };
-    let constants: Vec<_> = names.lines().filter_map(constant).collect();
+    let table = names.lines().filter(|line| !line.contains("\"Always zero"));
+    let constants: Vec<_> = table.filter_map(constant).collect();
     assert!(constants.len() > 50, "the table is not read any more");
     let is_recorded = |name: &String| {
         recorders.iter().any(|(_, source)| {
