@@ -75,12 +75,6 @@ impl Clock for MachineClock {
     }
 }
 
-pub(crate) fn three_voters(version: ClusterVersion) -> Cluster {
-    let mut cluster = Cluster::at_version(version, 3);
-    cluster.grow_to_three_voters();
-    cluster
-}
-
 /// Sets the error of all wall clocks, and waits until every store goes by it.
 pub(crate) fn set_all_ahead(cluster: &mut Cluster, millis: i64) {
     STORES.into_iter().for_each(|id| cluster.parts(id).1.set_wall_ahead(millis));
@@ -130,7 +124,7 @@ fn assert_new_values_expire_on_time(cluster: &mut Cluster) {
 #[test]
 fn values_outlive_a_moment_in_which_all_clocks_are_wrong() {
     for error_ms in [DAY_MS, -DAY_MS] {
-        let mut cluster = three_voters(ClusterVersion::LATEST);
+        let mut cluster = Cluster::three_voters();
         put_for(&mut cluster, "lock", 3_600);
         set_all_ahead(&mut cluster, error_ms);
         assert_eq!(exists(&mut cluster, "lock"), error_ms < 0);
@@ -144,24 +138,8 @@ fn values_outlive_a_moment_in_which_all_clocks_are_wrong() {
 }
 
 #[test]
-fn in_version_1_all_requests_agree_on_the_wrong_time_until_the_upgrade() {
-    let mut cluster = three_voters(ClusterVersion::OLDEST_STORED);
-    put_for(&mut cluster, "lock", 3_600);
-    set_all_ahead(&mut cluster, DAY_MS);
-    put_for(&mut cluster, "other", 0);
-    set_all_ahead(&mut cluster, 0);
-    assert!(!exists(&mut cluster, "lock"));
-    cluster.lose_power(&STORES, &STORES);
-    cluster.pass(Duration::from_secs(5));
-    assert!(!exists(&mut cluster, "lock"));
-    cluster.upgrade(ClusterVersion::LATEST);
-    assert!(!exists(&mut cluster, "lock"), "a snapshot may have left it out");
-    assert_new_values_expire_on_time(&mut cluster);
-}
-
-#[test]
 fn a_snapshot_keeps_the_values_that_a_wrong_time_hides() {
-    let mut cluster = three_voters(ClusterVersion::LATEST);
+    let mut cluster = Cluster::three_voters();
     put_for(&mut cluster, "lock", 3_600);
     set_all_ahead(&mut cluster, DAY_MS);
     let behind = STORES.into_iter().find(|id| *id != leader(&cluster)).expect("a follower");
@@ -182,35 +160,35 @@ fn a_snapshot_keeps_the_values_that_a_wrong_time_hides() {
 
 #[test]
 fn a_get_does_not_miss_a_lock_whose_renewal_then_succeeds() {
-    for version in [ClusterVersion::OLDEST_STORED, ClusterVersion::LATEST] {
-        let mut cluster = Cluster::three_voters_with_leases(version);
-        put_for(&mut cluster, "lock", 1);
-        cluster.advance(Duration::from_millis(900));
-        put_for(&mut cluster, "awake", 0);
-        cluster.advance(Duration::from_millis(50));
-        let first = leader(&cluster);
-        cluster.cut(first);
-        let stamp = SessionStamp { client_id: 1, sequence: 1, low_water_mark: 1, is_part: false };
-        let renewal = cluster.start_submit_as(RegionId::FIRST, stamp, swap("lock", "owner", "renewed"));
-        cluster.advance(Duration::from_millis(100));
-        assert_eq!(cluster.read(first, get("lock")), Ok(Answer::Value(Some("owner".into()))));
-        cluster.heal(first);
-        assert!(matches!(cluster.finish(renewal), Ok(Outcome::Swapped { is_swapped: true, .. })));
-        assert_new_values_expire_on_time(&mut cluster);
-    }
+    let mut cluster = Cluster::three_voters_with_leases();
+    put_for(&mut cluster, "lock", 1);
+    cluster.advance(Duration::from_millis(900));
+    put_for(&mut cluster, "awake", 0);
+    cluster.advance(Duration::from_millis(50));
+    let first = leader(&cluster);
+    cluster.cut(first);
+    let stamp = SessionStamp { client_id: 1, sequence: 1, low_water_mark: 1, is_part: false };
+    let renewal = cluster.start_submit_as(RegionId::FIRST, stamp, swap("lock", "owner", "renewed"));
+    cluster.advance(Duration::from_millis(100));
+    assert_eq!(cluster.read(first, get("lock")), Ok(Answer::Value(Some("owner".into()))));
+    cluster.heal(first);
+    assert!(matches!(cluster.finish(renewal), Ok(Outcome::Swapped { is_swapped: true, .. })));
+    assert_new_values_expire_on_time(&mut cluster);
 }
 
 /// The receiver keeps the first copy of a chunk. If a repeated chunk ended at a later key, the next one would skip pairs.
+/// A snapshot leaves out only expired values of version 1.
 #[test]
 fn a_snapshot_loses_nothing_if_values_expire_between_two_copies_of_a_chunk() {
-    let mut cluster = three_voters(ClusterVersion::OLDEST_STORED);
+    let mut cluster = Cluster::three_voters();
     cluster.is_forgetful = true;
     let expiry = cluster.now() + Duration::from_secs(60);
     let key = |number: u64| format!("key-{number:02}");
-    for number in 0..60 {
+    let puts = (0..60).map(|number| {
         let (value, ttl_seconds) = ("v".repeat(2_048).into(), number % 2 * 60);
-        submit(&mut cluster, Command::Put(Pair { key: key(number).into(), value, ttl_seconds }));
-    }
+        Command::Put(Pair { key: key(number).into(), value, ttl_seconds }).into()
+    });
+    cluster.apply_old_entries(RegionId::FIRST, ClusterVersion(1), puts);
     // The region clock stays ahead, so the sender's clock decides what has expired.
     set_all_ahead(&mut cluster, DAY_MS);
     put_for(&mut cluster, "other", 0);

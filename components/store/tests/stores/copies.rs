@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use raft::MessageBody;
 use store::{AdminAction, StoreMessage};
-use types::{ClusterVersion, Outcome, PeerId, RegionId, StoreId};
+use types::{Outcome, PeerId, RegionId, StoreId};
 
 use crate::{
     FIRST,
@@ -21,7 +21,7 @@ const WHILE: Duration = Duration::from_secs(4);
 
 #[test]
 fn a_leader_drops_no_live_voter_beside_a_dead_one() {
-    let mut cluster = three_voters(ClusterVersion::LATEST);
+    let mut cluster = three_voters();
     let (peers, disk) = (cluster.region(FIRST).peers.clone(), cluster.kill(THIRD));
     cluster.advance(Duration::from_millis(400));
     let last_index = cluster.last_index(FIRST);
@@ -35,7 +35,7 @@ fn a_leader_drops_no_live_voter_beside_a_dead_one() {
 
 #[test]
 fn a_leader_that_leaves_does_not_wait_for_an_unfit_transferee() {
-    let mut cluster = three_voters(ClusterVersion::LATEST);
+    let mut cluster = three_voters();
     let goal = cluster.region(FIRST).peers[1..].to_vec();
     [SECOND, THIRD].into_iter().for_each(|id| cluster.set_free_bytes(id, 200 << 20));
     cluster.advance(WHILE);
@@ -52,7 +52,7 @@ fn reported_behind(cluster: &Cluster) -> Vec<PeerId> {
 
 #[test]
 fn a_leader_that_cannot_commit_reports_the_followers_that_it_waits_for() {
-    let mut cluster = three_voters(ClusterVersion::LATEST);
+    let mut cluster = three_voters();
     cluster.advance(WHILE);
     [SECOND, THIRD].into_iter().for_each(|id| cluster.hang(id, "log-writer"));
     let write = cluster.start_put(FIRST, "a", "2");
@@ -65,7 +65,7 @@ fn a_leader_that_cannot_commit_reports_the_followers_that_it_waits_for() {
 
 #[test]
 fn both_ends_of_a_stuck_lane_call_the_other_unreachable() {
-    let mut cluster = three_voters(ClusterVersion::LATEST);
+    let mut cluster = three_voters();
     let unreachable =
         |cluster: &Cluster| [FIRST, SECOND, THIRD].map(|id| cluster.store(id).condition().unreachable);
     cluster
@@ -79,7 +79,7 @@ fn both_ends_of_a_stuck_lane_call_the_other_unreachable() {
 
 #[test]
 fn a_follower_that_answers_and_lacks_entries_is_reported_as_behind() {
-    let mut cluster = three_voters(ClusterVersion::LATEST);
+    let mut cluster = three_voters();
     let pending_after_writes = |cluster: &mut Cluster| {
         for _ in 0..8 {
             assert_eq!(cluster.put(FIRST, "a", "2"), Ok(Outcome::Done));
@@ -95,7 +95,7 @@ fn a_follower_that_answers_and_lacks_entries_is_reported_as_behind() {
 
 /// Returns the stores with a damaged peer, after some followers have taken another value than their leader.
 fn damaged_after_divergence(followers: &'static [StoreId]) -> Vec<StoreId> {
-    let mut cluster = three_voters(ClusterVersion::LATEST);
+    let mut cluster = three_voters();
     cluster.alter(move |message| {
         if let StoreMessage::Raft(envelope) = message
             && followers.contains(&envelope.to.store_id)
@@ -124,7 +124,7 @@ fn the_log_that_differs_from_the_majority_is_the_damaged_one_also_if_it_is_the_l
 #[test]
 fn an_older_directory_waits_for_a_slow_witness_of_its_last_acknowledgement_and_ends() {
     for restarts_witness in [false, true] {
-        let mut cluster = three_voters(ClusterVersion::LATEST);
+        let mut cluster = three_voters();
         cluster.advance(WHILE);
         let third = cluster.kill(THIRD);
         let image = cluster.disk(SECOND).0.image(&mut |_| 0);
@@ -149,7 +149,7 @@ fn an_older_directory_waits_for_a_slow_witness_of_its_last_acknowledgement_and_e
 #[test]
 fn a_store_that_votes_without_a_witness_says_so_until_that_has_spoken() {
     let lines = Lines::of(|| {
-        let mut cluster = three_voters(ClusterVersion::LATEST);
+        let mut cluster = three_voters();
         let missing_after = |cluster: &mut Cluster, time| {
             cluster.advance(time);
             cluster.store(SECOND).condition().missing_witnesses
@@ -173,7 +173,7 @@ fn a_store_that_votes_without_a_witness_says_so_until_that_has_spoken() {
 #[test]
 fn in_a_dispute_a_follower_catches_up_by_the_log() {
     for is_disputed in [false, true] {
-        let mut cluster = three_voters(ClusterVersion::LATEST);
+        let mut cluster = three_voters();
         let (last_index, disk) = (cluster.last_index(THIRD), cluster.kill(THIRD));
         if is_disputed {
             assert_eq!(cluster.admin(FIRST, AdminAction::Dispute), Ok(()));
@@ -202,7 +202,7 @@ fn in_a_dispute_a_follower_catches_up_by_the_log() {
 
 #[test]
 fn a_leader_backs_off_from_a_withheld_snapshot_that_its_majority_needs() {
-    let mut cluster = three_voters(ClusterVersion::LATEST);
+    let mut cluster = three_voters();
     let disk = cluster.kill(THIRD);
     assert!(!keeps_log(&mut cluster, "z"));
     assert_eq!(cluster.admin(FIRST, AdminAction::Dispute), Ok(()));
@@ -239,7 +239,7 @@ pub(crate) fn keeps_log(cluster: &mut Cluster, key: &str) -> bool {
 
 #[test]
 fn a_dispute_outlives_a_split_a_restart_and_the_silence_of_placement() {
-    let mut cluster = three_voters(ClusterVersion::LATEST);
+    let mut cluster = three_voters();
     assert_eq!(cluster.admin(FIRST, AdminAction::Dispute), Ok(()));
     assert_eq!(cluster.admin(FIRST, cluster.split_at(FIRST, "m", 7)), Ok(()));
     cluster.advance(WHILE);
@@ -262,7 +262,7 @@ fn a_dispute_outlives_a_split_a_restart_and_the_silence_of_placement() {
 
 #[test]
 fn a_disputed_region_sleeps_and_splits_only_with_all_of_its_voters() {
-    let mut cluster = three_voters(ClusterVersion::LATEST);
+    let mut cluster = three_voters();
     let disk = cluster.kill(THIRD);
     for _ in 0..10 {
         assert_eq!(cluster.admin(FIRST, AdminAction::Dispute), Ok(()));
@@ -278,7 +278,7 @@ fn a_disputed_region_sleeps_and_splits_only_with_all_of_its_voters() {
 
 #[test]
 fn a_replica_that_has_found_itself_corrupt_keeps_the_log_for_a_follower() {
-    let mut cluster = three_voters(ClusterVersion::LATEST);
+    let mut cluster = three_voters();
     cluster.kill(THIRD);
     overwrite(&cluster, FIRST, "a", b"\xff");
     assert!(cluster.read(FIRST, get("a")).is_err());
@@ -288,7 +288,7 @@ fn a_replica_that_has_found_itself_corrupt_keeps_the_log_for_a_follower() {
 
 #[test]
 fn a_store_takes_no_snapshot_while_it_waits_for_a_witness() {
-    let mut cluster = three_voters(ClusterVersion::LATEST);
+    let mut cluster = three_voters();
     cluster.cut(THIRD);
     assert!(!keeps_log(&mut cluster, "z"));
     cluster.lose(|_, _, message| matches!(message, StoreMessage::Snapshot(_)));

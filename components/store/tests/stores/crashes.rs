@@ -44,8 +44,7 @@ fn a_store_that_is_bootstrapped_is_there_after_a_power_loss_at_any_step() {
 fn a_snapshot_is_put_in_place_after_a_power_loss_at_any_step() {
     for is_everywhere in [false, true] {
         for hangs in STEPS {
-            let mut cluster = Cluster::with_stores(3);
-            cluster.grow_to_three_voters();
+            let mut cluster = Cluster::three_voters();
             cluster.cut(THIRD);
             for number in 0..100 {
                 assert_eq!(cluster.put(FIRST, ["a", "b", "c"][number % 3], "later"), Ok(Outcome::Done));
@@ -70,8 +69,7 @@ fn a_snapshot_is_put_in_place_after_a_power_loss_at_any_step() {
 #[test]
 fn the_end_of_a_peer_goes_on_after_a_power_loss_of_all() {
     for hangs in STEPS {
-        let mut cluster = Cluster::with_stores(3);
-        cluster.grow_to_three_voters();
+        let mut cluster = Cluster::three_voters();
         let first_peer = cluster.region(FIRST).find_peer_on(FIRST).expect("it has a peer there").id.0;
         assert_eq!(cluster.put(FIRST, "a", "1"), Ok(Outcome::Done));
         cluster.advance(Duration::from_secs(1));

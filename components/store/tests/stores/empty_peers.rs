@@ -3,13 +3,11 @@
 use std::time::Duration;
 
 use store::{MembershipMessage, RaftEnvelope, StoreMessage};
-use types::{
-    ClusterVersion, Epoch, KeyRange, PeerId, PeerIdentity, PeerRole, Region, RegionId, StoreId, Term,
-};
+use types::{Epoch, KeyRange, PeerId, PeerIdentity, PeerRole, Region, RegionId, StoreId, Term};
 
 use crate::{
     CHILD, FIRST,
-    cluster::{Cluster, STORES, led_on},
+    cluster::{Cluster, STORES, heartbeat_body, led_on},
 };
 
 const SECOND: StoreId = StoreId(1_001);
@@ -20,8 +18,7 @@ const NOWHERE: RegionId = RegionId(50);
 /// Returns a heartbeat of a leader on the first store.
 fn heartbeat(region_id: RegionId, to: PeerIdentity, term: u64) -> StoreMessage {
     let from = PeerIdentity { id: PeerId(9_001), store_id: FIRST, role: PeerRole::Voter };
-    let echo = raft::Echo::default();
-    let body = raft::MessageBody::Heartbeat { commit: types::Index(0), echo, offers_sleep: false };
+    let body = heartbeat_body(types::Index(0));
     let message = raft::Message { from: from.id, to: to.id, term: Term(term), body };
     let range = Some(KeyRange::new("m", "n"));
     StoreMessage::Raft(RaftEnvelope {
@@ -100,23 +97,20 @@ fn empty_peers_are_bounded_and_do_not_stay() {
 
 #[test]
 fn a_long_range_goes_only_to_a_store_that_lacks_the_peer() {
-    // A store of an earlier version would not ask.
-    for (version, is_on_request) in [(ClusterVersion(2), false), (ClusterVersion::LATEST, true)] {
-        let mut cluster = Cluster::at_version(version, 4);
-        cluster.grow_to_three_voters();
-        let split = cluster.split_at(FIRST, "m".repeat(1_000).leak(), 7);
-        assert_eq!(cluster.admin(FIRST, split), Ok(()));
-        cluster.advance(Duration::from_secs(1));
-        cluster.sent.clear();
-        cluster.cut(FIRST);
-        cluster.advance(Duration::from_secs(5));
-        cluster.heal(FIRST);
-        cluster.advance(Duration::from_secs(5));
-        let has_range = |message: &StoreMessage| matches!(message, StoreMessage::Raft(it) if it.region_id == CHILD && it.range.is_some());
-        assert_eq!(cluster.sent.iter().any(|(_, message)| has_range(message)), !is_on_request);
+    let mut cluster = Cluster::with_stores(4);
+    cluster.grow_to_three_voters();
+    let split = cluster.split_at(FIRST, "m".repeat(1_000).leak(), 7);
+    assert_eq!(cluster.admin(FIRST, split), Ok(()));
+    cluster.advance(Duration::from_secs(1));
+    cluster.sent.clear();
+    cluster.cut(FIRST);
+    cluster.advance(Duration::from_secs(5));
+    cluster.heal(FIRST);
+    cluster.advance(Duration::from_secs(5));
+    let has_range = |message: &StoreMessage| matches!(message, StoreMessage::Raft(it) if it.region_id == CHILD && it.range.is_some());
+    assert!(!cluster.sent.iter().any(|(_, message)| has_range(message)));
 
-        let fourth = StoreId(1_003);
-        cluster.move_region(CHILD, 9, &[STORES[1], STORES[2], fourth].map(|id| (id.0 * 10, id)));
-        assert_eq!(cluster.find_region(fourth, "z"), Some(CHILD));
-    }
+    let fourth = StoreId(1_003);
+    cluster.move_region(CHILD, 9, &[STORES[1], STORES[2], fourth].map(|id| (id.0 * 10, id)));
+    assert_eq!(cluster.find_region(fourth, "z"), Some(CHILD));
 }

@@ -7,7 +7,7 @@ use types::{Answer, ClusterVersion, Command, KeyRange, Pair, Query, RegionId, Sc
 
 use crate::{
     FIRST,
-    clocks::{DAY_MS, exists, put_for, set_all_ahead, three_voters},
+    clocks::{DAY_MS, exists, put_for, set_all_ahead},
     cluster::{CHILD, Cluster, STORES, led_on},
 };
 
@@ -22,7 +22,7 @@ fn pass(cluster: &mut Cluster, seconds: u64) {
 
 #[test]
 fn values_leave_every_replica_of_a_region_that_sleeps_each_after_its_expiry() {
-    let mut cluster = three_voters(ClusterVersion::LATEST);
+    let mut cluster = Cluster::three_voters();
     for (key, ttl_seconds) in [("early", 10), ("late", 40), ("lasting", 0)] {
         put_for(&mut cluster, key, ttl_seconds);
     }
@@ -39,7 +39,7 @@ fn values_leave_every_replica_of_a_region_that_sleeps_each_after_its_expiry() {
 
 #[test]
 fn a_removal_survives_a_split_another_leader_and_a_power_loss() {
-    let mut cluster = three_voters(ClusterVersion::LATEST);
+    let mut cluster = Cluster::three_voters();
     ["a", "z"].into_iter().for_each(|key| put_for(&mut cluster, key, 20));
     pass(&mut cluster, 5);
     cluster.admin(FIRST, cluster.split_at(FIRST, "m", 7)).unwrap();
@@ -54,7 +54,7 @@ fn a_removal_survives_a_split_another_leader_and_a_power_loss() {
 
 #[test]
 fn a_value_that_is_renewed_between_the_search_and_the_removal_stays() {
-    let mut cluster = three_voters(ClusterVersion::LATEST);
+    let mut cluster = Cluster::three_voters();
     cluster.hang(FIRST, "remover");
     ["lock", "old"].into_iter().for_each(|key| put_for(&mut cluster, key, 1));
     pass(&mut cluster, 5);
@@ -70,7 +70,7 @@ fn a_value_that_is_renewed_between_the_search_and_the_removal_stays() {
 
 #[test]
 fn nothing_is_removed_by_a_time_to_which_all_clocks_have_just_jumped() {
-    let mut cluster = three_voters(ClusterVersion::LATEST);
+    let mut cluster = Cluster::three_voters();
     put_for(&mut cluster, "lock", 3_600);
     set_all_ahead(&mut cluster, DAY_MS);
     assert!(!exists(&mut cluster, "lock"));
@@ -80,22 +80,20 @@ fn nothing_is_removed_by_a_time_to_which_all_clocks_have_just_jumped() {
     assert!(exists(&mut cluster, "lock"));
 }
 
+/// A region that began in version 1 has no estimate of its expiries.
 #[test]
-fn values_of_version_1_stay_until_version_2_is_active() {
-    let mut cluster = three_voters(ClusterVersion::OLDEST_STORED);
-    put_for(&mut cluster, "old", 1);
-    let index = cluster.last_index(FIRST);
-    cluster.store(FIRST).remove_expired(FIRST);
-    pass(&mut cluster, 30);
-    assert_eq!((copies(&cluster, "old"), cluster.last_index(FIRST)), (3, index));
-    cluster.upgrade(ClusterVersion::LATEST);
-    pass(&mut cluster, 5);
+fn values_of_version_1_are_removed_too() {
+    let mut cluster = Cluster::three_voters();
+    let put = Command::Put(Pair { key: "old".into(), value: "1".into(), ttl_seconds: 10 });
+    cluster.apply_old_entries(RegionId::FIRST, ClusterVersion(1), [put.into()]);
+    assert_eq!(copies(&cluster, "old"), 3);
+    pass(&mut cluster, 15);
     assert_eq!(copies(&cluster, "old"), 0);
 }
 
 #[test]
 fn a_few_expired_values_among_many_others_go_only_on_request() {
-    let mut cluster = three_voters(ClusterVersion::LATEST);
+    let mut cluster = Cluster::three_voters();
     cluster.put(FIRST, "large", &"x".repeat(10_000)).unwrap();
     put_for(&mut cluster, "small", 1);
     pass(&mut cluster, 30);
@@ -109,7 +107,7 @@ fn a_few_expired_values_among_many_others_go_only_on_request() {
 
 #[test]
 fn a_full_disk_does_not_hold_the_removal_up() {
-    let mut cluster = three_voters(ClusterVersion::LATEST);
+    let mut cluster = Cluster::three_voters();
     put_for(&mut cluster, "cached", 10);
     STORES.into_iter().for_each(|id| cluster.set_free_bytes(id, 200 << 20));
     pass(&mut cluster, 2);
@@ -119,8 +117,8 @@ fn a_full_disk_does_not_hold_the_removal_up() {
 }
 
 /// Returns a cluster whose keys `s00` to `s99` have expired, and are too few of the region's bytes for a search.
-fn after_a_wave(version: ClusterVersion) -> Cluster {
-    let mut cluster = three_voters(version);
+fn after_a_wave() -> Cluster {
+    let mut cluster = Cluster::three_voters();
     cluster.put(FIRST, "large", &"x".repeat(100_000)).expect("it leads");
     for at in 0..100 {
         let context = RequestContext { region_id: RegionId::FIRST, ..RequestContext::default() };
@@ -138,21 +136,21 @@ fn scan_from(cluster: &mut Cluster, store_id: StoreId, start_key: &'static str) 
 
 #[test]
 fn many_expired_values_that_a_scan_passes_on_any_replica_are_removed() {
-    for (version, store_id, left_count) in [(3, FIRST, 0), (3, STORES[1], 3), (4, STORES[1], 0)] {
-        let mut cluster = after_a_wave(ClusterVersion(version));
+    for store_id in [FIRST, STORES[1]] {
+        let mut cluster = after_a_wave();
         scan_from(&mut cluster, store_id, "s90");
         pass(&mut cluster, 10);
         assert_eq!(copies(&cluster, "s99"), 3, "a few cost less than their removal");
         scan_from(&mut cluster, store_id, "s01");
         pass(&mut cluster, 10);
-        assert_eq!(["s00", "s01", "s99"].map(|key| copies(&cluster, key)), [3, left_count, left_count]);
+        assert_eq!(["s00", "s01", "s99"].map(|key| copies(&cluster, key)), [3, 0, 0]);
     }
 }
 
 #[test]
 fn a_split_after_the_scan_limits_the_removal_to_the_region() {
     for (split_key, expected) in [("s50", [0, 3]), ("m", [3, 3])] {
-        let mut cluster = after_a_wave(ClusterVersion::LATEST);
+        let mut cluster = after_a_wave();
         cluster.put(FIRST, "z", &"x".repeat(100_000)).unwrap();
         scan_from(&mut cluster, FIRST, "s");
         cluster.admin(FIRST, cluster.split_at(FIRST, split_key, 7)).unwrap();

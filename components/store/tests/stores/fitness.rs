@@ -18,8 +18,7 @@ const HOUR_SECONDS: u64 = 3_600;
 const SCARCE_BYTES: u64 = 200 << 20;
 
 fn three_voters() -> Cluster {
-    let mut cluster = Cluster::with_stores(3);
-    cluster.grow_to_three_voters();
+    let mut cluster = Cluster::three_voters();
     assert_eq!(cluster.put(FIRST, "a", "1"), Ok(Outcome::Done));
     cluster.advance(Duration::from_millis(200));
     cluster
@@ -193,7 +192,7 @@ fn a_value_that_is_written_after_a_long_silence_lives_as_long_as_it_should() {
 /// A hypervisor pauses the machine. None of the machine's clocks shows the pause, but the heartbeats of other stores do.
 #[test]
 fn a_lease_ends_with_a_pause_that_no_clock_of_the_machine_shows() {
-    let mut cluster = Cluster::three_voters_with_leases(types::ClusterVersion::LATEST);
+    let mut cluster = Cluster::three_voters_with_leases();
     assert_eq!(cluster.put(FIRST, "a", "1"), Ok(Outcome::Done));
     cluster.advance(Duration::from_millis(200));
     assert_eq!(cluster.read(FIRST, get("a")), value("1"));
@@ -218,8 +217,7 @@ fn successor_of_paused(cluster: &Cluster) -> StoreId {
 #[test]
 fn the_store_in_the_zone_that_should_lead_wins_the_election() {
     for (preferred, other) in [(STORES[1], STORES[2]), (STORES[2], STORES[1])] {
-        let mut cluster = Cluster::with_stores(3);
-        cluster.grow_to_three_voters();
+        let mut cluster = Cluster::three_voters();
         cluster.store(preferred).set_leader_preference(LeaderPreference::Here);
         cluster.store(other).set_leader_preference(LeaderPreference::Elsewhere);
         cluster.advance(Duration::from_millis(300));

@@ -15,8 +15,7 @@ use crate::{
 /// Returns a cluster of three voters, and a pending write of a leader that is cut off and has stepped down. The other
 /// stores may have the entry.
 fn deposed_leader(is_replicated: bool) -> (Cluster, Pending<Outcome>) {
-    let mut cluster = Cluster::with_stores(3);
-    cluster.grow_to_three_voters();
+    let mut cluster = Cluster::three_voters();
     cluster.lose(move |from, to, _| to == FIRST || (from == FIRST && !is_replicated));
     let write = cluster.start_put(FIRST, "a", "1");
     cluster.advance(Duration::from_millis(50));
@@ -113,8 +112,7 @@ fn a_write_whose_outcome_stays_unknown_times_out_soon() {
 
 #[test]
 fn writes_are_all_acknowledged_while_the_leadership_goes_round() {
-    let mut cluster = Cluster::with_stores(3);
-    cluster.grow_to_three_voters();
+    let mut cluster = Cluster::three_voters();
     for round in 0..30 {
         let leader = cluster.leader(RegionId::FIRST).expect("somebody leads");
         let stores = cluster.stores();

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use types::{ClusterVersion, Outcome, RegionId, StoreId};
+use types::{Outcome, RegionId, StoreId};
 
 use crate::{
     CHILD, FIRST,
@@ -14,7 +14,7 @@ use crate::{
 const OTHERS: [StoreId; 2] = [StoreId(1_001), StoreId(1_002)];
 
 fn three_voters_with(key: &'static str, text: &'static str) -> Cluster {
-    let mut cluster = Cluster::three_voters_with_leases(ClusterVersion::LATEST);
+    let mut cluster = Cluster::three_voters_with_leases();
     assert_eq!(cluster.put(FIRST, key, text), Ok(Outcome::Done));
     cluster.advance(Duration::from_millis(200));
     cluster

@@ -9,8 +9,7 @@ const SECOND: StoreId = StoreId(1_001);
 
 #[test]
 fn a_write_counts_on_its_leader_and_a_read_where_it_is_answered() {
-    let mut cluster = Cluster::with_stores(3);
-    cluster.grow_to_three_voters();
+    let mut cluster = Cluster::three_voters();
     let [leader, other_consumer, follower] = [FIRST, FIRST, SECOND].map(|id| cluster.store(id).meter_load());
     let get = || Query::Get { key: "key".into() };
     cluster.put(FIRST, "key", "value").expect("it leads");

@@ -89,8 +89,7 @@ fn a_change_of_peers_is_one_line_without_structures() {
 #[test]
 fn a_store_that_was_said_to_be_down_is_said_to_be_back() {
     let lines = Lines::of(|| {
-        let mut cluster = Cluster::with_stores(3);
-        cluster.grow_to_three_voters();
+        let mut cluster = Cluster::three_voters();
         for _ in 0..2 {
             cluster.cut(StoreId(1_002));
             cluster.advance(Duration::from_secs(2));
@@ -107,8 +106,7 @@ fn a_store_that_was_said_to_be_down_is_said_to_be_back() {
 
 #[test]
 fn a_store_whose_clock_is_wrong_says_so() {
-    let mut cluster = Cluster::with_stores(3);
-    cluster.grow_to_three_voters();
+    let mut cluster = Cluster::three_voters();
     let mut lines_with = |ahead_ms| {
         cluster.parts(FIRST).1.set_wall_ahead(ahead_ms);
         Lines::of(|| metrics::with_local_recorder(&LoggedGauges, || cluster.pass(Duration::from_secs(5))))

@@ -29,7 +29,6 @@ mod reports;
 mod restores;
 mod sessions;
 mod sizes;
-mod sleep;
 mod slow_kv;
 mod snapshots;
 mod splits;
@@ -54,7 +53,7 @@ use store::{AdminAction, Error, Lane, StoreMessage};
 use types::{Answer, Outcome, PeerId, PeerIdentity, PeerRole, Query, RegionId, StoreId};
 
 use self::{
-    cluster::{CHILD, Cluster, led_on, to_peers},
+    cluster::{CHILD, Cluster, heartbeat_body, led_on, to_peers},
     snapshots::{header_of, snapshot_of},
 };
 
@@ -79,12 +78,9 @@ fn one_store_serves_after_init() {
 /// Neither a flipped bit in a term nor a faulty store can depose a leader or prevent elections.
 #[test]
 fn a_message_with_an_absurd_term_changes_nothing() {
-    let mut cluster = Cluster::with_stores(3);
-    cluster.grow_to_three_voters();
+    let mut cluster = Cluster::three_voters();
     let second = StoreId(1_001);
-    let heartbeat =
-        MessageBody::Heartbeat { commit: types::Index(0), echo: raft::Echo::default(), offers_sleep: false };
-    let mut message = cluster.message(FIRST, second, heartbeat);
+    let mut message = cluster.message(FIRST, second, heartbeat_body(types::Index(0)));
     let StoreMessage::Raft(envelope) = &mut message else { panic!("it is one") };
     envelope.message.term = types::Term(u64::MAX / 2 - 1);
     cluster.receive(second, FIRST, message);
@@ -109,6 +105,14 @@ fn new_peers_start_by_snapshot_and_then_vote() {
         assert_eq!(cluster.stored(store, "a").as_deref(), Some(b"1".as_slice()), "store {store}");
         assert_eq!(cluster.stored(store, "b").as_deref(), Some(b"2".as_slice()), "store {store}");
     }
+}
+
+#[test]
+fn the_empty_key_reaches_new_peers() {
+    let mut cluster = Cluster::with_stores(3);
+    assert_eq!(cluster.put(FIRST, "", "1"), Ok(Outcome::Done));
+    cluster.grow_to_three_voters();
+    assert!(cluster.stores().into_iter().all(|id| cluster.stored(id, "").is_some()));
 }
 
 /// The leader must not conclude from a short log that a peer lacks little. Only its data counts.
@@ -218,8 +222,7 @@ fn a_peer_whose_removal_is_under_way_is_not_added_again() {
 
 #[test]
 fn gets_of_a_hot_key_append_nothing_and_send_no_raft_message() {
-    let mut cluster = Cluster::with_stores(3);
-    cluster.grow_to_three_voters();
+    let mut cluster = Cluster::three_voters();
     assert_eq!(cluster.put(FIRST, "hot", "1"), Ok(Outcome::Done));
     cluster.advance(Duration::from_millis(200));
     let last = cluster.last_index(FIRST);
@@ -234,8 +237,7 @@ fn gets_of_a_hot_key_append_nothing_and_send_no_raft_message() {
 
 #[test]
 fn an_entry_commits_while_the_leaders_fsync_hangs() {
-    let mut cluster = Cluster::with_stores(3);
-    cluster.grow_to_three_voters();
+    let mut cluster = Cluster::three_voters();
     assert_eq!(cluster.put(FIRST, "a", "1"), Ok(Outcome::Done));
     let before = cluster.commit_index(FIRST);
     cluster.hang(FIRST, "log-writer");
@@ -249,8 +251,7 @@ fn an_entry_commits_while_the_leaders_fsync_hangs() {
 
 #[test]
 fn leadership_moves_on_request_and_requests_are_sent_on() {
-    let mut cluster = Cluster::with_stores(3);
-    cluster.grow_to_three_voters();
+    let mut cluster = Cluster::three_voters();
     assert_eq!(cluster.admin(FIRST, led_on(StoreId(1_001))), Ok(()));
     cluster.advance(Duration::from_secs(1));
     assert_eq!(
@@ -265,8 +266,7 @@ fn leadership_moves_on_request_and_requests_are_sent_on() {
 
 #[test]
 fn a_write_waits_while_the_leadership_is_handed_over() {
-    let mut cluster = Cluster::with_stores(3);
-    cluster.grow_to_three_voters();
+    let mut cluster = Cluster::three_voters();
     // The successor is cut off and never catches up, so the transfer times out, and the old leader carries out the write.
     cluster.cut(StoreId(1_001));
     assert_eq!(cluster.put(FIRST, "a", "0"), Ok(Outcome::Done));
@@ -300,8 +300,7 @@ fn a_restarted_store_has_what_it_acknowledged() {
 
 #[test]
 fn a_store_that_was_away_catches_up_by_snapshot_once_the_log_is_gone() {
-    let mut cluster = Cluster::with_stores(3);
-    cluster.grow_to_three_voters();
+    let mut cluster = Cluster::three_voters();
     cluster.cut(StoreId(1_002));
     for number in 0..200 {
         assert_eq!(cluster.put(FIRST, ["a", "b", "c"][number % 3], "later"), Ok(Outcome::Done));
@@ -317,8 +316,7 @@ fn a_store_that_was_away_catches_up_by_snapshot_once_the_log_is_gone() {
 
 #[test]
 fn a_follower_answers_when_asked_to_by_read_index() {
-    let mut cluster = Cluster::with_stores(3);
-    cluster.grow_to_three_voters();
+    let mut cluster = Cluster::three_voters();
     assert_eq!(cluster.put(FIRST, "a", "1"), Ok(Outcome::Done));
     assert_eq!(cluster.read_replica(StoreId(1_001), get("a")), value("1"));
     assert!(matches!(cluster.read(StoreId(1_001), get("a")), Err(Error::NotLeader { .. })));
@@ -380,8 +378,7 @@ fn placement_hears_of_its_leader_when_that_changes_and_not_with_every_write() {
 
 #[test]
 fn a_removed_peer_ends_and_the_region_can_come_back_under_another_id() {
-    let mut cluster = Cluster::with_stores(3);
-    cluster.grow_to_three_voters();
+    let mut cluster = Cluster::three_voters();
     let (second, third) = (StoreId(1_001), StoreId(1_002));
     let first_peer = cluster.region(FIRST).find_peer_on(FIRST).expect("it has a peer there").id.0;
     assert_eq!(cluster.put(FIRST, "a", "1"), Ok(Outcome::Done));
@@ -396,11 +393,7 @@ fn a_removed_peer_ends_and_the_region_can_come_back_under_another_id() {
         from: leader.id,
         to: old.id,
         term: types::Term(9),
-        body: MessageBody::Heartbeat {
-            commit: types::Index(0),
-            echo: raft::Echo::default(),
-            offers_sleep: false,
-        },
+        body: heartbeat_body(types::Index(0)),
     };
     let envelope = store::RaftEnvelope {
         replicated_index: types::Index(0),
@@ -540,8 +533,7 @@ fn the_end_of_a_peer_goes_on_after_a_power_loss_at_any_step() {
         ("upkeep", "nothing is copied"),
         ("none", "all is done"),
     ] {
-        let mut cluster = Cluster::with_stores(3);
-        cluster.grow_to_three_voters();
+        let mut cluster = Cluster::three_voters();
         let (second, third) = (StoreId(1_001), StoreId(1_002));
         let first_peer = cluster.region(FIRST).find_peer_on(FIRST).expect("it has a peer there").id.0;
         assert_eq!(cluster.put(FIRST, "a", "1"), Ok(Outcome::Done));
@@ -561,8 +553,7 @@ fn the_end_of_a_peer_goes_on_after_a_power_loss_at_any_step() {
 
 #[test]
 fn a_peer_is_destroyed_by_order_only_where_the_order_is_newer_and_lacks_it() {
-    let mut cluster = Cluster::with_stores(3);
-    cluster.grow_to_three_voters();
+    let mut cluster = Cluster::three_voters();
     let third = StoreId(1_002);
     let region = cluster.region(FIRST);
     let order = |change: &dyn Fn(&mut types::Region)| {
@@ -588,8 +579,7 @@ fn a_peer_is_destroyed_by_order_only_where_the_order_is_newer_and_lacks_it() {
 #[test]
 fn a_removed_peer_that_waits_for_its_last_split_or_snapshot_does_nothing_meanwhile() {
     for has_split in [true, false] {
-        let mut cluster = Cluster::with_stores(3);
-        cluster.grow_to_three_voters();
+        let mut cluster = Cluster::three_voters();
         let third = StoreId(1_002);
         if has_split {
             cluster.hang(third, "log-writer");

@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use types::{ClusterVersion, Outcome, RegionId};
+use types::{Outcome, RegionId};
 
 use crate::{
     FIRST,
@@ -114,12 +114,8 @@ fn a_peer_that_sleeps_takes_little() {
 /// Sleeping regions need no timer, no round of a raft worker and no allocation.
 #[test]
 fn regions_that_sleep_make_no_work() {
-    [ClusterVersion::OLDEST_STORED, ClusterVersion::LATEST].into_iter().for_each(check_no_work);
-}
-
-fn check_no_work(version: ClusterVersion) {
     let taken = [100, 1_000].map(|count| {
-        let mut cluster = Cluster::at_version(version, 3);
+        let mut cluster = Cluster::with_stores(3);
         cluster.is_forgetful = true;
         cluster.grow_to_three_voters();
         cluster.sent.clear();
@@ -141,7 +137,7 @@ fn check_no_work(version: ClusterVersion) {
 /// Each put is an entry of its own. The count covers three stores, their disks in memory, and the test's client.
 #[test]
 fn a_put_in_a_steady_round_makes_few_allocations() {
-    let mut cluster = crate::quarantine::three_voters(ClusterVersion::LATEST);
+    let mut cluster = crate::quarantine::three_voters();
     cluster.is_forgetful = true;
     let regions = cluster.split_into(FIRST, 200);
     let mut count_rounds = || {

@@ -9,7 +9,7 @@ use std::{
 };
 
 use store::{AdminAction, Error, StoreMessage};
-use types::{ClusterVersion, Epoch, Goal, KeyRange, Outcome, RegionId, StoreId};
+use types::{Epoch, Goal, KeyRange, Outcome, RegionId, StoreId};
 
 use crate::{
     CHILD, FIRST,
@@ -22,11 +22,10 @@ const THIRD: StoreId = StoreId(1_002);
 
 /// Three stores with two regions, of which `leader` leads the second.
 pub(crate) fn two_regions(leader: StoreId) -> Cluster {
-    two_regions_at(ClusterVersion::LATEST, leader)
+    two_regions_on(Cluster::with_stores(3), leader)
 }
 
-pub(crate) fn two_regions_at(version: ClusterVersion, leader: StoreId) -> Cluster {
-    let mut cluster = Cluster::at_version(version, 3);
+pub(crate) fn two_regions_on(mut cluster: Cluster, leader: StoreId) -> Cluster {
     cluster.grow_to_three_voters();
     assert_eq!(cluster.put(FIRST, "a", "1"), Ok(Outcome::Done));
     assert_eq!(cluster.put(FIRST, "z", "1"), Ok(Outcome::Done));
@@ -333,18 +332,12 @@ fn a_source_is_split_or_merged_but_not_both() {
     }
 }
 
-/// Merges two regions at a cluster version. Returns the version of the epoch that the absorbed one had.
-fn merged_at(cluster_version: ClusterVersion) -> (Cluster, u64) {
-    let mut cluster = two_regions_at(cluster_version, FIRST);
-    let version = cluster.region(FIRST).epoch.version;
-    assert_eq!(merge(&mut cluster, 8), Ok(()));
-    (cluster, version)
-}
-
 #[test]
 fn the_range_of_an_absorbed_region_outlasts_a_loss_of_power() {
     for before_loss in [Duration::ZERO, Duration::from_secs(5)] {
-        let (mut cluster, version) = merged_at(ClusterVersion::LATEST);
+        let mut cluster = two_regions(FIRST);
+        let version = cluster.region(FIRST).epoch.version;
+        assert_eq!(merge(&mut cluster, 8), Ok(()));
         cluster.advance(before_loss);
         cluster.lose_power(&STORES, &STORES);
         cluster.advance(Duration::from_secs(5));
@@ -354,10 +347,4 @@ fn the_range_of_an_absorbed_region_outlasts_a_loss_of_power() {
             assert_eq!(cluster.store(store).range_at(CHILD, version + 1), None);
         }
     }
-}
-
-#[test]
-fn the_first_cluster_version_has_no_row_for_an_absorbed_region() {
-    let (cluster, version) = merged_at(ClusterVersion::OLDEST_STORED);
-    assert_eq!(cluster.store(FIRST).range_at(CHILD, version), None);
 }

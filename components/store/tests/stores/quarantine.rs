@@ -6,10 +6,7 @@ use bytes::Bytes;
 use engine::KvBatch;
 use kv::keys;
 use store::{AdminAction, Error, Holdings, RequestContext};
-use types::{
-    ClusterVersion, Command, CompareAndSwap, Digest, DigestCommand, Outcome, PeerId, RegionId, StoreId,
-    WallTime,
-};
+use types::{Command, CompareAndSwap, Digest, DigestCommand, Outcome, PeerId, RegionId, StoreId, WallTime};
 
 use crate::{
     FIRST,
@@ -23,8 +20,8 @@ const THIRD_PEER: PeerId = PeerId(2_002);
 const WHILE: Duration = Duration::from_secs(3);
 
 /// Returns three voters. The first one has applied every write itself.
-pub(crate) fn three_voters(version: ClusterVersion) -> Cluster {
-    let mut cluster = Cluster::at_version(version, 3);
+pub(crate) fn three_voters() -> Cluster {
+    let mut cluster = Cluster::with_stores(3);
     cluster.advance(WHILE);
     assert_eq!(cluster.put(FIRST, "a", "1"), Ok(Outcome::Done));
     cluster.grow_to_three_voters();
@@ -74,7 +71,7 @@ fn a_routine_digest_becomes_urgent_when_its_engine_snapshot_is_overdue() {
 
 #[test]
 fn peers_hash_their_rows_at_one_index_and_tell_since_when_they_are_their_own() {
-    let mut cluster = three_voters(ClusterVersion::LATEST);
+    let mut cluster = three_voters();
     let first = digests(&mut cluster, 50);
     assert!(
         first.iter().all(|digest| (digest.index, digest.hash) == (first[0].index, first[0].hash)),
@@ -82,8 +79,6 @@ fn peers_hash_their_rows_at_one_index_and_tell_since_when_they_are_their_own() {
     );
     assert_eq!(first.map(|digest| digest.own_since), [Digest::ALWAYS, WallTime(50), WallTime(50)]);
     assert_eq!(first.map(|digest| digest.copied_from), [None, Some(FIRST), Some(FIRST)]);
-    let sources = digests(&mut three_voters(ClusterVersion(3)), 50).map(|digest| digest.copied_from);
-    assert_eq!(sources, [None; 3], "version 3 does not have the field");
 
     overwrite(&cluster, THIRD, "a", b"\x002");
     let [one, two, three] = digests(&mut cluster, 60);
@@ -93,8 +88,8 @@ fn peers_hash_their_rows_at_one_index_and_tell_since_when_they_are_their_own() {
 }
 
 #[test]
-fn in_version_2_a_peer_in_quarantine_takes_no_part_also_after_a_restart() {
-    let mut cluster = three_voters(ClusterVersion(2));
+fn a_peer_in_quarantine_serves_nothing_also_after_a_restart_until_it_is_replaced() {
+    let mut cluster = three_voters();
     assert!(cluster.admin(THIRD, AdminAction::Quarantine(PeerId(7))).is_err(), "that is another peer");
     assert_eq!(cluster.admin(THIRD, AdminAction::Quarantine(THIRD_PEER)), Ok(()));
     cluster.advance(WHILE);
@@ -106,23 +101,16 @@ fn in_version_2_a_peer_in_quarantine_takes_no_part_also_after_a_restart() {
     assert_eq!(cluster.stored(THIRD, "a").as_deref(), Some(&b"1"[..]));
     assert!(matches!(cluster.read(THIRD, get("a")), Err(Error::NotLeader { leader: None, .. })));
 
-    let disk = cluster.kill(FIRST);
-    cluster.advance(4 * WHILE);
-    assert_eq!(cluster.leaders(RegionId::FIRST), [], "it does not vote");
-    cluster.revive(FIRST, disk);
-    cluster.advance(4 * WHILE);
-    let leader = cluster.leader(RegionId::FIRST).expect("two sound peers elect one");
-    let peers =
-        cluster.region(leader).peers.iter().map(|peer| (peer.id.0, peer.store_id)).collect::<Vec<_>>();
-    cluster.set_peers(leader, 2, &peers[..2]);
-    cluster.set_peers(leader, 3, &[peers[0], peers[1], (3_002, THIRD)]);
+    let peers = cluster.region(FIRST).peers.iter().map(|peer| (peer.id.0, peer.store_id)).collect::<Vec<_>>();
+    cluster.set_peers(FIRST, 2, &peers[..2]);
+    cluster.set_peers(FIRST, 3, &[peers[0], peers[1], (3_002, THIRD)]);
     assert_eq!(cluster.stored(THIRD, "a").as_deref(), Some(&b"2"[..]));
     assert!(!is_quarantined(&cluster, THIRD) && cluster.store(THIRD).damaged_peers().is_empty());
 }
 
 #[test]
 fn a_follower_that_cannot_apply_an_entry_goes_into_quarantine_and_its_store_goes_on() {
-    let mut cluster = three_voters(ClusterVersion::LATEST);
+    let mut cluster = three_voters();
     overwrite(&cluster, SECOND, "a", b"\xff\xff\xff");
     let [expected, replacement] = ["1", "2"].map(|value| Some(Bytes::from(value)));
     let swap =
@@ -152,7 +140,7 @@ fn a_store_gives_up_keys_only_if_others_have_them_and_then_starts_in_quarantine(
         cluster.revive(store, disk);
         result
     };
-    let (mut cluster, lost) = (three_voters(ClusterVersion::LATEST), (engine_key("a"), engine_key("b")));
+    let (mut cluster, lost) = (three_voters(), (engine_key("a"), engine_key("b")));
     let own_rows = (Vec::new(), engine_key("b"));
     assert!(
         give_up(&mut cluster, THIRD, own_rows).is_err_and(|text| text.contains("describes its replicas"))
@@ -167,7 +155,7 @@ fn a_store_gives_up_keys_only_if_others_have_them_and_then_starts_in_quarantine(
 
 #[test]
 fn peers_in_quarantine_pass_their_longer_log_to_the_whole_copy_and_let_it_lead() {
-    let mut cluster = three_voters(ClusterVersion::LATEST);
+    let mut cluster = three_voters();
     cluster.cut(THIRD);
     assert_eq!(cluster.put(FIRST, "a", "2"), Ok(Outcome::Done));
     for store in [FIRST, SECOND] {
@@ -185,7 +173,7 @@ fn peers_in_quarantine_pass_their_longer_log_to_the_whole_copy_and_let_it_lead()
 #[test]
 fn a_region_with_a_quarantined_voter_refuses_to_split_and_survives_a_dead_store() {
     for dies_first in [true, false] {
-        let mut cluster = three_voters(ClusterVersion::LATEST);
+        let mut cluster = three_voters();
         if dies_first {
             cluster.kill(SECOND);
         }
@@ -226,7 +214,7 @@ fn an_oversized_region_asks_for_its_split_once_the_quarantined_voter_is_gone() {
 #[test]
 fn an_ordered_quarantine_waits_a_limited_time_for_a_split_in_the_log() {
     for commits in [true, false] {
-        let mut cluster = three_voters(ClusterVersion::LATEST);
+        let mut cluster = three_voters();
         cluster.kill(SECOND);
         cluster.cut_link(THIRD, FIRST);
         let _split = cluster.start_admin(FIRST, cluster.split_at(FIRST, "m", 7));

@@ -20,8 +20,7 @@ const THIRD: StoreId = StoreId(1_002);
 
 /// Returns the only survivor of three stores, with a write that all three had.
 fn survivor() -> Cluster {
-    let mut cluster = Cluster::with_stores(3);
-    cluster.grow_to_three_voters();
+    let mut cluster = Cluster::three_voters();
     assert_eq!(cluster.put(FIRST, "a", "1"), Ok(Outcome::Done));
     cluster.advance(Duration::from_millis(300));
     cluster.lose_power(&[SECOND, THIRD], &[]);
@@ -137,8 +136,7 @@ fn a_peer_without_a_leader_is_discarded_only_behind_the_fence() {
 
 #[test]
 fn a_peer_with_a_leader_is_not_discarded() {
-    let mut cluster = Cluster::with_stores(3);
-    cluster.grow_to_three_voters();
+    let mut cluster = Cluster::three_voters();
     assert_eq!(cluster.put(FIRST, "a", "1"), Ok(Outcome::Done));
     cluster.lose_power(&[THIRD], &[]);
     cluster.pass(Duration::from_secs(11));

@@ -16,8 +16,7 @@ const THIRD: StoreId = StoreId(1_002);
 /// A store claims that a region continues without a peer, with a forged descriptor.
 #[test]
 fn one_store_alone_ends_no_peer_that_has_data() {
-    let mut cluster = Cluster::with_stores(3);
-    cluster.grow_to_three_voters();
+    let mut cluster = Cluster::three_voters();
     assert_eq!(cluster.put(FIRST, "a", "1"), Ok(Outcome::Done));
     cluster.advance(Duration::from_millis(300));
     let region = cluster.region(FIRST);

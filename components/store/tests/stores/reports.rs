@@ -61,8 +61,7 @@ fn a_leader_says_what_changes_and_nothing_twice() {
 /// A leader that is removed reports the end of its leadership.
 #[test]
 fn a_leader_that_is_removed_leads_no_longer() {
-    let mut cluster = Cluster::with_stores(3);
-    cluster.grow_to_three_voters();
+    let mut cluster = Cluster::three_voters();
     let peers = cluster.region(FIRST).peers.iter().filter(|peer| peer.store_id != FIRST).copied().collect();
     said(&cluster);
     cluster.admin(FIRST, to_peers(peers, 2)).expect("the leader takes it on");
@@ -76,7 +75,7 @@ fn a_leader_that_is_removed_leads_no_longer() {
 
 #[test]
 fn a_sleeping_leader_reports_the_size_that_a_late_count_finds() {
-    let mut cluster = crate::quarantine::three_voters(types::ClusterVersion::LATEST);
+    let mut cluster = crate::quarantine::three_voters();
     for key in ["a", "b", "c"] {
         cluster.put(FIRST, key, "1").unwrap();
     }

@@ -3,15 +3,12 @@
 use std::time::Duration;
 
 use store::{Error, Lane, RequestContext, Result};
-use types::{
-    ClusterVersion, Command, CompareAndSwap, KeyRange, Outcome, Pair, Query, RegionId, Request, Scan,
-    SessionStamp,
-};
+use types::{Command, CompareAndSwap, KeyRange, Outcome, Pair, Query, RegionId, Request, Scan, SessionStamp};
 
 use crate::{
     CHILD, FIRST,
     cluster::{Cluster, STORES, led_on},
-    merges::{merge_of, two_regions, two_regions_at},
+    merges::{merge_of, two_regions},
 };
 
 const OWNER: u64 = 7;
@@ -65,12 +62,8 @@ fn a_fence_outlives_a_snapshot_lost_power_and_a_split() {
 }
 
 #[test]
-fn a_fence_needs_version_3_and_outlives_a_merge() {
-    let mut cluster = two_regions_at(ClusterVersion(2), STORES[1]);
-    assert!(
-        [fence(OWNER), put(OWNER)].into_iter().all(|request| submit(&mut cluster, CHILD, request).is_err())
-    );
-    cluster.upgrade(ClusterVersion::LATEST);
+fn a_fence_outlives_a_merge() {
+    let mut cluster = two_regions(STORES[1]);
     assert_eq!(
         cluster.store(STORES[1]).led_parts(&KeyRange::new("a", "x")),
         [(CHILD, KeyRange::new("m", "x"))]
@@ -84,6 +77,15 @@ fn a_fence_needs_version_3_and_outlives_a_merge() {
 fn close(least_owner: u64) -> Request {
     let closed = Some(Box::new(KeyRange::new("x", "")));
     Command::Fence { range: KeyRange::new("x", ""), least_owner, closed }.into()
+}
+
+#[test]
+fn a_fence_closes_no_range_until_version_5_is_active() {
+    let mut cluster = Cluster::unfinalized(1);
+    assert_eq!(submit(&mut cluster, RegionId::FIRST, fence(OWNER)), Ok(Outcome::Done));
+    assert!(matches!(submit(&mut cluster, RegionId::FIRST, close(OWNER)), Err(Error::Busy { .. })));
+    cluster.finalize();
+    assert_eq!(submit(&mut cluster, RegionId::FIRST, close(OWNER)), Ok(Outcome::Done));
 }
 
 pub(crate) fn is_closed<T>(result: Result<T>) -> bool {
@@ -176,8 +178,7 @@ fn a_write_from_before_the_range_closed_keeps_its_answer() {
 
 #[test]
 fn a_read_whose_snapshot_is_from_before_the_end_of_a_restore_is_refused() {
-    let mut cluster = Cluster::with_stores(3);
-    cluster.grow_to_three_voters();
+    let mut cluster = Cluster::three_voters();
     assert_eq!(submit(&mut cluster, RegionId::FIRST, close(OWNER)), Ok(Outcome::Done));
     cluster.advance(Duration::from_secs(1));
     let follower = STORES[1];

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use store::{Error, Result, Store};
 use types::{
-    Answer, ClusterVersion, Command, CompareAndSwap, Outcome, Pair, Query, RegionId, RegionSize,
-    SessionRefusal, SessionStamp, StoreId,
+    Answer, Command, CompareAndSwap, Outcome, Pair, Query, RegionId, RegionSize, SessionRefusal,
+    SessionStamp, StoreId,
 };
 
 use crate::{
@@ -190,8 +190,7 @@ fn a_split_that_is_replayed_keeps_the_answers() {
 /// The leader never learns that its entry is committed, and says so. The next leader has the entry.
 #[test]
 fn a_write_of_unknown_outcome_is_settled_by_its_repetition() {
-    let mut cluster = Cluster::with_stores(3);
-    cluster.grow_to_three_voters();
+    let mut cluster = Cluster::three_voters();
     assert_eq!(cluster.put(FIRST, "z", "0"), Ok(Outcome::Done));
     [SECOND, THIRD].into_iter().for_each(|store| cluster.cut_link(store, FIRST));
     let first = cluster.start_submit_as(RegionId::FIRST, stamp(1), swap(Some("0"), "1"));
@@ -209,8 +208,7 @@ fn a_write_of_unknown_outcome_is_settled_by_its_repetition() {
 
 #[test]
 fn an_idle_session_ends_and_its_late_repetition_is_refused() {
-    let mut cluster = Cluster::with_stores(3);
-    cluster.grow_to_three_voters();
+    let mut cluster = Cluster::three_voters();
     let life = |store: &Store| store.set_session_life(Duration::from_secs(20));
     cluster.stores().into_iter().for_each(|id| life(cluster.store(id)));
     send_all(&mut cluster, RegionId::FIRST);
@@ -277,10 +275,9 @@ fn an_id_ahead_of_the_time_is_taken_only_if_placement_has_given_it_out() {
 }
 
 #[test]
-fn a_region_that_has_forgotten_a_made_up_id_takes_sessions_again_in_version_2() {
+fn a_region_that_has_forgotten_a_made_up_id_takes_sessions_again() {
     let expired = Err(Error::Session(SessionRefusal::Expired));
-    let mut cluster = Cluster::at_version(ClusterVersion::OLDEST_STORED, 3);
-    cluster.grow_to_three_voters();
+    let mut cluster = Cluster::three_voters();
     cluster.store(FIRST).set_session_life(Duration::from_secs(5));
     let early = stamp_ahead(&cluster, 0);
     assert_eq!(cluster.submit_as(RegionId::FIRST, early, put("early")), Ok(Outcome::Done));
@@ -291,11 +288,11 @@ fn a_region_that_has_forgotten_a_made_up_id_takes_sessions_again_in_version_2() 
     cluster.pass(Duration::from_secs(7));
     assert_eq!(cluster.submit_as(RegionId::FIRST, stamp_ahead(&cluster, 0), put("last")), Ok(Outcome::Done));
     lead_on(&mut cluster, SECOND);
+    // A leader reads the forgotten id when it applies its first write of a session.
     assert_eq!(cluster.submit_as(RegionId::FIRST, stamp_ahead(&cluster, 0), put("refused")), expired);
     let forgotten = cluster.store(SECOND).clock_leads().forgotten;
     assert!(matches!(forgotten, Some((lead_ms, RegionId::FIRST)) if lead_ms > 29 * DAY_MS), "{forgotten:?}");
 
-    cluster.upgrade(ClusterVersion::LATEST);
     let repeated = cluster.start_submit_as(RegionId::FIRST, early, put("early"));
     let timestamp = stamp_ahead(&cluster, 0).client_id;
     give_timestamp(&mut cluster, Ok(timestamp));

@@ -57,8 +57,7 @@ fn a_peer_that_starts_by_snapshot_has_counted_what_came() {
 
 #[test]
 fn the_parts_of_a_split_share_what_the_whole_held() {
-    let mut cluster = Cluster::with_stores(3);
-    cluster.grow_to_three_voters();
+    let mut cluster = Cluster::three_voters();
     for (key, value) in [("a", "1"), ("b", "22"), ("z", "333")] {
         assert_eq!(cluster.put(FIRST, key, value), Ok(Outcome::Done));
     }

@@ -75,8 +75,7 @@ fn header_count_to(cluster: &Cluster, store: StoreId) -> usize {
 
 #[test]
 fn a_snapshot_waits_for_the_compactions_of_its_receiver() {
-    let mut cluster = Cluster::with_stores(3);
-    cluster.grow_to_three_voters();
+    let mut cluster = Cluster::three_voters();
     cluster.cut(THIRD);
     put_many(&mut cluster, FIRST);
     cluster.heal(THIRD);
@@ -90,8 +89,7 @@ fn a_snapshot_waits_for_the_compactions_of_its_receiver() {
 
 #[test]
 fn one_snapshot_suffices_however_many_entries_follow_it() {
-    let mut cluster = Cluster::with_stores(3);
-    cluster.grow_to_three_voters();
+    let mut cluster = Cluster::three_voters();
     cluster.cut(THIRD);
     put_many(&mut cluster, FIRST);
     cluster.sent.clear();
@@ -189,8 +187,7 @@ fn few_snapshots_wait_for_a_slow_apply() {
 /// older data.
 #[test]
 fn a_snapshot_waits_until_the_one_before_is_in_place() {
-    let mut cluster = Cluster::with_stores(3);
-    cluster.grow_to_three_voters();
+    let mut cluster = Cluster::three_voters();
     cluster.cut(THIRD);
     put_many(&mut cluster, FIRST);
     cluster.sent.clear();
@@ -220,8 +217,7 @@ fn a_snapshot_waits_until_the_one_before_is_in_place() {
 /// Splits the region while the third store is cut off, and truncates the log after the split. Returns the request for
 /// the split.
 fn split_without_the_third() -> (Cluster, AdminAction) {
-    let mut cluster = Cluster::with_stores(3);
-    cluster.grow_to_three_voters();
+    let mut cluster = Cluster::three_voters();
     cluster.cut(THIRD);
     let split = cluster.split_at(FIRST, "m", 7);
     assert_eq!(cluster.admin(FIRST, split.clone()), Ok(()));
@@ -303,8 +299,7 @@ fn a_snapshot_that_a_power_loss_cuts_short_tells_of_the_last_split() {
 
 /// Returns a cluster whose third store is cut off and lacks 600 KiB, or about forty chunks. The log no longer has them.
 fn without_the_third_for_long(value: &str) -> Cluster {
-    let mut cluster = Cluster::with_stores(3);
-    cluster.grow_to_three_voters();
+    let mut cluster = Cluster::three_voters();
     cluster.cut(THIRD);
     // The entries that the test keeps would stay in the sender's ledger.
     cluster.is_forgetful = true;
@@ -544,8 +539,7 @@ fn listen(
 /// reads and sends no chunk. Transfers that stall do not keep it out until they time out, and can still go on.
 #[test]
 fn a_receiver_without_a_place_refuses_before_anything_is_read_until_its_transfers_stall() {
-    let mut cluster = Cluster::with_stores(3);
-    cluster.grow_to_three_voters();
+    let mut cluster = Cluster::three_voters();
     let children = cluster.split_in_turns(FIRST, 2, vec![FIRST, SECOND]);
     cluster.advance(Duration::from_secs(1));
     let regions = [RegionId::FIRST, children[0], children[1]];
@@ -588,8 +582,7 @@ fn a_receiver_without_a_place_refuses_before_anything_is_read_until_its_transfer
 
 #[test]
 fn transfers_to_a_dead_store_do_not_hold_up_the_snapshot_that_a_quorum_needs() {
-    let mut cluster = Cluster::with_stores(3);
-    cluster.grow_to_three_voters();
+    let mut cluster = Cluster::three_voters();
     let regions = cluster.split_into(FIRST, 7);
     let (needed, others) = regions.split_first().unwrap();
     let key = |id: &RegionId| format!("k{:06}", id.0);
@@ -758,8 +751,7 @@ fn snapshots_leave_no_faster_than_their_rate() {
 
 #[test]
 fn a_log_that_is_compacted_on_request_is_not_needed_after_a_loss_of_power() {
-    let mut cluster = Cluster::with_stores(3);
-    cluster.grow_to_three_voters();
+    let mut cluster = Cluster::three_voters();
     cluster.cut(THIRD);
     assert_eq!(cluster.put(FIRST, "a", "1"), Ok(Outcome::Done));
     assert!(cluster.truncated(FIRST, RegionId::FIRST) < cluster.last_index(FIRST));

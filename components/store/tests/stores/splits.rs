@@ -33,8 +33,7 @@ pub(crate) fn halves() -> Vec<(RegionId, types::KeyRange)> {
 /// Each change of peers rewrites the region's row, and must keep the result of the last split in it.
 #[test]
 fn a_split_is_remembered_over_a_change_of_peers() {
-    let mut cluster = Cluster::with_stores(3);
-    cluster.grow_to_three_voters();
+    let mut cluster = Cluster::three_voters();
     let split = cluster.split_at(FIRST, "m", 7);
     assert_eq!(cluster.admin(FIRST, split.clone()), Ok(()));
     let mut peers = cluster.region(FIRST).peers.clone();
@@ -52,8 +51,7 @@ fn a_split_is_remembered_over_a_change_of_peers() {
 /// Every store remembers the range of a region before each of its last splits, also after a restart.
 #[test]
 fn a_region_is_remembered_as_it_was() {
-    let mut cluster = Cluster::with_stores(3);
-    cluster.grow_to_three_voters();
+    let mut cluster = Cluster::three_voters();
     for at in (0..70).rev() {
         let region = cluster.region(FIRST);
         let child = SplitChild {
@@ -98,8 +96,7 @@ fn a_split_is_remembered_from_the_start_of_a_store_on() {
 
 #[test]
 fn a_child_serves_at_once_and_everywhere() {
-    let mut cluster = Cluster::with_stores(3);
-    cluster.grow_to_three_voters();
+    let mut cluster = Cluster::three_voters();
     assert_eq!(cluster.put(FIRST, "a", "1"), Ok(Outcome::Done));
     assert_eq!(cluster.put(FIRST, "z", "1"), Ok(Outcome::Done));
     let split = cluster.split_at(FIRST, "m", 7);
@@ -132,8 +129,7 @@ fn a_child_serves_at_once_and_everywhere() {
 
 #[test]
 fn named_stores_take_turns_to_lead_the_children_first() {
-    let mut cluster = Cluster::with_stores(3);
-    cluster.grow_to_three_voters();
+    let mut cluster = Cluster::three_voters();
     let turns = vec![StoreId(1_001), StoreId(1_002), FIRST];
     let children = cluster.split_in_turns(FIRST, 7, turns.clone());
     for (child, store) in children.into_iter().zip(turns.into_iter().cycle()) {
@@ -187,8 +183,7 @@ fn a_write_that_a_split_overtakes_is_not_applied_and_told_of_the_siblings() {
 fn a_split_goes_on_after_a_power_loss_at_any_step_on_one_store_or_on_all() {
     for is_everywhere in [false, true] {
         for hangs in ["raft-0", "log-writer", "apply-0", "upkeep", "none"] {
-            let mut cluster = Cluster::with_stores(3);
-            cluster.grow_to_three_voters();
+            let mut cluster = Cluster::three_voters();
             let third = StoreId(1_002);
             assert_eq!(cluster.put(FIRST, "a", "1"), Ok(Outcome::Done));
             assert_eq!(cluster.put(FIRST, "z", "1"), Ok(Outcome::Done));
@@ -232,8 +227,7 @@ fn a_split_goes_on_after_a_power_loss_at_any_step_on_one_store_or_on_all() {
 fn the_named_leader_leads_the_first_term_only_in_the_run_that_applied_the_split() {
     // At the power loss, the effect of the split is not written, is written but not durable, or is durable.
     for hangs in ["apply-0", "upkeep", "none"] {
-        let mut cluster = Cluster::with_stores(3);
-        cluster.grow_to_three_voters();
+        let mut cluster = Cluster::three_voters();
         assert_eq!(cluster.put(FIRST, "z", "1"), Ok(Outcome::Done));
         cluster.advance(Duration::from_millis(300));
         let split = cluster.split_at(FIRST, "m", 7);

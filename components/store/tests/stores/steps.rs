@@ -37,8 +37,7 @@ struct Scenario {
 }
 
 fn three_voters() -> Cluster {
-    let mut cluster = Cluster::with_stores(3);
-    cluster.grow_to_three_voters();
+    let mut cluster = Cluster::three_voters();
     assert_eq!(cluster.put(FIRST, "a", "1"), Ok(Outcome::Done));
     assert_eq!(cluster.put(FIRST, "z", "1"), Ok(Outcome::Done));
     cluster.advance(Duration::from_millis(700));

@@ -74,12 +74,6 @@ fn read(
     })
 }
 
-fn three_stores() -> Cluster {
-    let mut cluster = Cluster::with_stores(3);
-    cluster.grow_to_three_voters();
-    cluster
-}
-
 /// Returns the number of requests for a read index.
 fn question_count(cluster: &Cluster) -> usize {
     let is_question = |message: &StoreMessage| matches!(message, StoreMessage::Raft(envelope) if matches!(envelope.message.body, MessageBody::ReadIndexRequest { .. }));
@@ -88,7 +82,7 @@ fn question_count(cluster: &Cluster) -> usize {
 
 #[test]
 fn followers_learn_of_a_commit_at_once_only_if_clients_read_from_them() {
-    let mut cluster = three_stores();
+    let mut cluster = Cluster::three_voters();
     let lag = |cluster: &Cluster| cluster.commit_index(FIRST).since(cluster.commit_index(THIRD));
     assert_eq!(cluster.put(FIRST, "a", "1"), Ok(Outcome::Done));
     assert_eq!(lag(&cluster), 1);
@@ -100,7 +94,7 @@ fn followers_learn_of_a_commit_at_once_only_if_clients_read_from_them() {
 
 #[test]
 fn a_replica_answers_without_its_leader_once_it_has_what_the_client_has_seen() {
-    let mut cluster = three_stores();
+    let mut cluster = Cluster::three_voters();
     let token = put(&mut cluster, RegionId::FIRST, "a", "1");
     assert_eq!(token.index, cluster.last_index(FIRST));
     cluster.sent.clear();
@@ -137,7 +131,7 @@ fn a_replica_answers_without_its_leader_once_it_has_what_the_client_has_seen() {
 /// Also behind a crash, which takes back what the follower had applied and not flushed.
 #[test]
 fn a_token_outlives_leaders_restarts_and_snapshots() {
-    let mut cluster = three_stores();
+    let mut cluster = Cluster::three_voters();
     let token = put(&mut cluster, RegionId::FIRST, "a", "1");
     cluster.advance(Duration::from_millis(200));
     cluster.restart(THIRD);
@@ -165,7 +159,7 @@ fn a_token_outlives_leaders_restarts_and_snapshots() {
 
 #[test]
 fn a_child_has_what_its_parent_had_and_the_parent_lacks_what_the_child_got() {
-    let mut cluster = three_stores();
+    let mut cluster = Cluster::three_voters();
     let of_parent = put(&mut cluster, RegionId::FIRST, "z", "1");
     let split = cluster.split_at(FIRST, "m", 7);
     cluster.advance(Duration::from_millis(200));
@@ -214,7 +208,7 @@ fn a_merged_region_has_what_its_source_had_and_the_source_lacks_what_came_later(
 /// A client of another cluster, or a liar, costs a read that waits for a moment.
 #[test]
 fn a_token_of_the_future_is_refused_after_a_while() {
-    let mut cluster = three_stores();
+    let mut cluster = Cluster::three_voters();
     let token = put(&mut cluster, RegionId::FIRST, "a", "1");
     let future = Token { index: Index(token.index.0 + 1_000), ..token };
     for store in cluster.stores() {
@@ -230,7 +224,7 @@ fn a_token_of_the_future_is_refused_after_a_while() {
 
 #[test]
 fn a_read_within_a_bound_asks_the_leader_once_in_that_time() {
-    let mut cluster = Cluster::three_voters_with_leases(types::ClusterVersion::LATEST);
+    let mut cluster = Cluster::three_voters_with_leases();
     let bound = ReplicaRead { token: None, staleness_max: Some(Duration::from_secs(1)) };
     let get = |cluster: &mut Cluster| {
         let pending = start_read(cluster, THIRD, RegionId::FIRST, "a", bound);

@@ -45,9 +45,7 @@ fn set_spare(cluster: &mut Cluster, bytes: usize) {
 
 #[test]
 fn a_destroyed_peer_leaves_a_whole_copy_that_survives_a_loss_of_power() {
-    let mut cluster = Cluster::with_stores(3);
-    cluster.grow_to_three_voters();
-    let mut cluster = filled(cluster);
+    let mut cluster = filled(Cluster::three_voters());
     let index = cluster.last_index(THIRD);
     destroy(&mut cluster, THIRD);
     cluster.lose_power(&[THIRD], &[THIRD]);

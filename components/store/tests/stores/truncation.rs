@@ -3,11 +3,10 @@
 use std::time::Duration;
 
 use store::StoreMessage;
-use types::{ClusterVersion, RegionId};
+use types::RegionId;
 
 use crate::{
     FIRST,
-    clocks::three_voters,
     cluster::{Cluster, STORES},
 };
 
@@ -22,18 +21,13 @@ fn kept_after_writes(cluster: &mut Cluster) -> [u64; 3] {
 
 #[test]
 fn no_store_keeps_an_entry_that_every_peer_has() {
-    let kept = kept_after_writes(&mut three_voters(ClusterVersion::LATEST));
+    let kept = kept_after_writes(&mut Cluster::three_voters());
     assert!(kept.iter().all(|count| *count <= 1), "{kept:?}");
 }
 
 #[test]
-fn followers_of_version_1_hear_nothing_of_the_others_and_keep_a_few() {
-    assert_eq!(kept_after_writes(&mut three_voters(ClusterVersion::OLDEST_STORED)), [0, 10, 10]);
-}
-
-#[test]
 fn a_peer_that_was_away_gets_entries_and_no_snapshot() {
-    let mut cluster = three_voters(ClusterVersion::LATEST);
+    let mut cluster = Cluster::three_voters();
     kept_after_writes(&mut cluster);
     cluster.cut(STORES[2]);
     let [leader, follower, _] = kept_after_writes(&mut cluster);

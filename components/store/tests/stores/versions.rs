@@ -28,33 +28,21 @@ fn version_of_put(cluster: &mut Cluster, key: &str) -> Option<ClusterVersion> {
 #[test]
 fn a_leader_writes_its_own_version_and_followers_take_any_that_they_know() {
     let [first, second, _] = STORES;
-    let mut cluster = Cluster::at_version(ClusterVersion::OLDEST_STORED, 3);
+    let mut cluster = Cluster::unfinalized(3);
     cluster.grow_to_three_voters();
-    assert_eq!(version_of_put(&mut cluster, "a"), Some(ClusterVersion::OLDEST_STORED));
+    assert_eq!(version_of_put(&mut cluster, "a"), Some(ClusterVersion::OLDEST_RUNNING));
 
     cluster.store(first).raise_version(ClusterVersion::LATEST);
-    assert_eq!(cluster.store(first).cluster_version(), ClusterVersion::OLDEST_STORED, "it is not saved yet");
+    assert_eq!(cluster.store(first).cluster_version(), ClusterVersion::OLDEST_RUNNING, "it is not saved yet");
     cluster.settle();
     assert_eq!(version_of_put(&mut cluster, "b"), Some(ClusterVersion::LATEST));
     assert!(STORES.iter().all(|id| cluster.stored(*id, "b").is_some()));
 
     cluster.admin(first, led_on(second)).unwrap();
-    assert_eq!(version_of_put(&mut cluster, "c"), Some(ClusterVersion::OLDEST_STORED));
+    assert_eq!(version_of_put(&mut cluster, "c"), Some(ClusterVersion::OLDEST_RUNNING));
     cluster.lose_power(&STORES, &STORES);
-    cluster.store(first).raise_version(ClusterVersion::OLDEST_STORED);
+    cluster.store(first).raise_version(ClusterVersion::OLDEST_RUNNING);
     cluster.pass(Duration::from_secs(5));
     assert_eq!(cluster.store(first).cluster_version(), ClusterVersion::LATEST);
     assert!(["a", "b", "c"].iter().all(|key| STORES.iter().all(|id| cluster.stored(*id, key).is_some())));
-}
-
-#[test]
-fn the_empty_key_needs_version_4_and_reaches_new_replicas() {
-    let mut cluster = Cluster::at_version(ClusterVersion::OLDEST_STORED, 3);
-    for (version, is_taken) in [(3, false), (4, true)] {
-        cluster.upgrade(ClusterVersion(version));
-        assert_eq!(cluster.put_to(RegionId::FIRST, "", "value").is_ok(), is_taken);
-    }
-    cluster.grow_to_three_voters();
-    cluster.pass(Duration::from_secs(1));
-    assert!(STORES.iter().all(|id| cluster.stored(*id, "").is_some()));
 }

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use store::{Error, RequestContext};
-use types::{Answer, ClusterVersion, Command, CompareAndSwap, Outcome, Query, Reason, RegionId, StoreId};
+use types::{Answer, Command, CompareAndSwap, Outcome, Query, Reason, RegionId, StoreId};
 
 use crate::{
     FIRST,
-    clocks::{DAY_MS, put_for, three_voters},
+    clocks::{DAY_MS, put_for},
     cluster::{Cluster, STORES},
     get, value,
 };
@@ -19,7 +19,7 @@ const THIRD: StoreId = STORES[2];
 const WHILE: Duration = Duration::from_secs(30);
 
 fn with_lock() -> Cluster {
-    let mut cluster = three_voters(ClusterVersion::LATEST);
+    let mut cluster = Cluster::three_voters();
     put_for(&mut cluster, "lock", 3_600);
     cluster
 }

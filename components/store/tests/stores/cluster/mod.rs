@@ -2,6 +2,7 @@
 
 mod network;
 mod observe;
+mod old_entries;
 mod operations;
 mod requests;
 
@@ -19,13 +20,14 @@ use engine::{KvEngine, LogEngine, mem::MemDisk};
 use store::{Config, Lane, PlacementClient, Ports, Store, StoreMessage, bootstrap};
 use types::{ClusterId, ClusterVersion, Instant, StoreId};
 
+pub(crate) use self::{
+    network::heartbeat_body,
+    operations::{CHILD, led_on, to_peers},
+    requests::Pending,
+};
 use self::{
     network::{Alters, Frame, Loses, Wire},
     observe::Placement,
-};
-pub(crate) use self::{
-    operations::{CHILD, led_on, to_peers},
-    requests::Pending,
 };
 use crate::{
     clocks::{MachineClock, TrueTime},
@@ -106,15 +108,21 @@ impl Cluster {
         Cluster::with_stores_that_split(count, 0)
     }
 
-    /// Starts `count` stores at a version, for a test of its rules or of an upgrade.
-    pub(crate) fn at_version(first_version: ClusterVersion, count: u64) -> Cluster {
-        Cluster { first_version, ..Cluster::empty() }.with_started(count)
+    /// Starts `count` stores at the previous version, for a test of a gate or of [`Cluster::finalize`].
+    pub(crate) fn unfinalized(count: u64) -> Cluster {
+        Cluster { first_version: ClusterVersion::OLDEST_RUNNING, ..Cluster::empty() }.with_started(count)
     }
 
-    /// Starts three stores with `lease_reads`, and gives the first region a voter on each.
-    pub(crate) fn three_voters_with_leases(first_version: ClusterVersion) -> Cluster {
-        let mut cluster =
-            Cluster { first_version, has_lease_reads: true, ..Cluster::empty() }.with_started(3);
+    /// Starts three stores, and gives the first region a voter on each.
+    pub(crate) fn three_voters() -> Cluster {
+        let mut cluster = Cluster::empty().with_started(3);
+        cluster.grow_to_three_voters();
+        cluster
+    }
+
+    /// Does the same as `three_voters`, with `lease_reads`.
+    pub(crate) fn three_voters_with_leases() -> Cluster {
+        let mut cluster = Cluster { has_lease_reads: true, ..Cluster::empty() }.with_started(3);
         cluster.grow_to_three_voters();
         cluster
     }
@@ -126,11 +134,7 @@ impl Cluster {
 
     /// Starts one store with memory for thousands of writes.
     pub(crate) fn with_much_memory() -> Cluster {
-        Cluster::with_much_memory_at(ClusterVersion::LATEST)
-    }
-
-    pub(crate) fn with_much_memory_at(first_version: ClusterVersion) -> Cluster {
-        Cluster { first_version, memory_limit_bytes: 64 * LEDGER_BYTES, ..Cluster::empty() }.with_started(1)
+        Cluster { memory_limit_bytes: 64 * LEDGER_BYTES, ..Cluster::empty() }.with_started(1)
     }
 
     /// Starts `count` stores whose regions may grow far beyond their largest answer, which has 7 MiB.
@@ -212,9 +216,9 @@ impl Cluster {
         self.stores.insert(id, Running { store, disk, log, kv, actors, clock, fuse });
     }
 
-    /// Makes a higher version active on all stores.
-    pub(crate) fn upgrade(&mut self, version: ClusterVersion) {
-        self.stores.values().for_each(|running| running.store.raise_version(version));
+    /// Makes the latest version active on all stores.
+    pub(crate) fn finalize(&mut self) {
+        self.stores.values().for_each(|running| running.store.raise_version(ClusterVersion::LATEST));
         self.settle();
     }
 
@@ -378,7 +382,6 @@ impl Cluster {
         (&self.stores[&id].store, &self.stores[&id].clock, &self.time)
     }
 
-    /// Sets the free space of a store's disk.
     /// Returns a store's disk and its KV engine, for a test that damages them.
     pub(crate) fn disk(&self, id: StoreId) -> (&MemDisk, &dyn KvEngine) {
         (&self.stores[&id].disk, &*self.stores[&id].kv)

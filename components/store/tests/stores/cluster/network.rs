@@ -11,7 +11,7 @@ use std::{
 
 use raft::MessageBody;
 use store::{Lane, Store, StoreMessage, Transport};
-use types::{RegionId, StoreId};
+use types::{Index, RegionId, StoreId};
 
 use super::Cluster;
 use crate::mortal::Fuse;
@@ -131,12 +131,7 @@ impl Cluster {
 
     /// Returns a heartbeat of region 2's present leader, to be delivered late.
     pub(crate) fn late_heartbeat(&self, leader: StoreId, follower: StoreId) -> StoreMessage {
-        let body = MessageBody::Heartbeat {
-            commit: self.commit_index(leader),
-            echo: raft::Echo::default(),
-            offers_sleep: false,
-        };
-        self.message(leader, follower, body)
+        self.message(leader, follower, heartbeat_body(self.commit_index(leader)))
     }
 
     /// Returns a message of region 2's present leader.
@@ -151,11 +146,15 @@ impl Cluster {
             from,
             to,
             range: None,
-            replicated_index: types::Index(0),
+            replicated_index: Index(0),
             is_quarantined: false,
             sync_mark: None,
             support_epoch: None,
             message,
         })
     }
+}
+
+pub(crate) fn heartbeat_body(commit: Index) -> MessageBody {
+    MessageBody::Heartbeat { commit, echo: raft::Echo::default(), offers_sleep: false }
 }

@@ -136,3 +136,16 @@ fn a_read_that_no_store_confirms_uses_a_read_index() {
     assert_eq!(cluster.read(FIRST, get("a")), value("1"));
     assert!(raft_count(&cluster) > 0);
 }
+
+#[test]
+fn reads_use_a_read_index_until_version_5_is_active() {
+    let mut cluster = Cluster::unfinalized(3);
+    cluster.grow_to_three_voters();
+    cluster = put_to_sleep(cluster);
+    assert_eq!(cluster.read(FIRST, get("a")), value("1"));
+    assert!(raft_count(&cluster) > 0 && sent_count(&cluster, is_question) == 0);
+    cluster.finalize();
+    cluster.sent.clear();
+    assert_eq!(cluster.read(FIRST, get("a")), value("1"));
+    assert!(raft_count(&cluster) == 0 && sent_count(&cluster, is_question) > 0);
+}

@@ -169,39 +169,11 @@ fn a_child_has_no_lease_until_its_own_followers_have_answered() {
 
 #[test]
 fn support_gives_no_lease_after_the_monotonic_clock_has_stood_still() {
-    let mut cluster = put_to_sleep(Cluster::three_voters_with_leases(ClusterVersion::LATEST));
+    let mut cluster = put_to_sleep(Cluster::three_voters_with_leases());
     cluster.cut(FIRST);
     cluster.stall(FIRST, millis(2_000));
     cluster.parts(FIRST).1.miss(millis(2_000));
     cluster.parts(FIRST).1.set_wall_ahead(2_000);
     assert_eq!(cluster.put_to(RegionId::FIRST, "a", "2"), Ok(Outcome::Done));
     assert!(cluster.read(FIRST, get("a")).is_err());
-}
-
-#[test]
-fn the_lease_has_no_gap_while_the_version_rises_under_load() {
-    let mut cluster = three_voters(ClusterVersion(2));
-    assert_eq!(sent_count(&cluster, |message| matches!(message, StoreMessage::Support(_))), 0);
-    for store in [SECOND, FIRST, THIRD] {
-        cluster.store(store).raise_version(ClusterVersion::LATEST);
-        assert_eq!(cluster.put(FIRST, "a", "2"), Ok(Outcome::Done));
-        for _ in 0..1_500 {
-            cluster.advance(millis(1));
-            assert!(has_lease(&cluster, FIRST, RegionId::FIRST));
-        }
-    }
-    cluster.sent.clear();
-    cluster.advance(millis(1_000));
-    assert_eq!(raft_count(&cluster), 0);
-}
-
-#[test]
-fn a_region_that_sleeps_by_agreement_gets_a_lease_when_the_version_rises() {
-    let mut cluster = three_voters(ClusterVersion(2));
-    cluster.pass(millis(10_000));
-    assert!(status(&cluster, FIRST).is_asleep && !has_lease(&cluster, FIRST, RegionId::FIRST));
-    cluster.upgrade(ClusterVersion::LATEST);
-    cluster.pass(millis(10_000));
-    assert!(status(&cluster, FIRST).is_asleep && has_lease(&cluster, FIRST, RegionId::FIRST));
-    assert_eq!(STORES.map(|store| cluster.deadline(store, "raft-0")), [None; 3]);
 }

@@ -6,13 +6,14 @@ mod pace;
 mod releases;
 mod rest;
 mod retries;
+mod sleep;
 mod stalls;
 
 use std::{collections::BTreeMap, time::Duration};
 
 use raft::MessageBody;
 use store::{Lane, RaftEnvelope, RegionStatus, ReleaseStep, StoreMessage, SupportMessage};
-use types::{ClusterVersion, Index, Outcome, RegionId, StoreId};
+use types::{Index, Outcome, RegionId, StoreId};
 
 use crate::{
     FIRST,
@@ -30,7 +31,7 @@ const fn millis(count: u64) -> Duration {
 /// Returns three stores whose region sleeps, led on the first, with the value 1 in key a. The next comparison of the followers is
 /// nine seconds away.
 fn fortified() -> Cluster {
-    put_to_sleep(three_voters(ClusterVersion::LATEST))
+    put_to_sleep(three_voters())
 }
 
 fn put_to_sleep(mut cluster: Cluster) -> Cluster {

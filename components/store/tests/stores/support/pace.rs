@@ -21,8 +21,8 @@ fn count_heartbeats(cluster: &mut Cluster, seconds: u64) -> u64 {
 }
 
 /// Returns three stores of which only the first has regions.
-fn unrelated(version: ClusterVersion) -> Cluster {
-    let mut cluster = Cluster::at_version(version, 3);
+fn unrelated() -> Cluster {
+    let mut cluster = Cluster::with_stores(3);
     cluster.advance(millis(5_000));
     cluster
 }
@@ -35,8 +35,7 @@ fn is_suspected_after(cluster: &mut Cluster, time_ms: u64) -> bool {
 
 #[test]
 fn stores_exchange_few_heartbeats_until_they_share_a_region() {
-    assert!(count_heartbeats(&mut unrelated(ClusterVersion(3)), 30) >= 145);
-    let mut cluster = unrelated(ClusterVersion::LATEST);
+    let mut cluster = unrelated();
     let count = count_heartbeats(&mut cluster, 30);
     assert!((30..50).contains(&count), "{count}");
     cluster.grow_to_three_voters();
@@ -46,7 +45,7 @@ fn stores_exchange_few_heartbeats_until_they_share_a_region() {
 
 #[test]
 fn placement_notices_a_silent_store_at_once_and_an_unrelated_store_later() {
-    let mut cluster = unrelated(ClusterVersion::LATEST);
+    let mut cluster = unrelated();
     assert!(!is_suspected_after(&mut cluster, 1_100));
     assert_eq!(cluster.store(FIRST).condition().suspected, [THIRD]);
     assert!(is_suspected_after(&mut cluster, 2_500));

@@ -18,7 +18,8 @@ fn a_region_without_work_has_no_timer_and_serves_reads_without_a_message() {
 #[test]
 fn a_lone_put_costs_six_messages_and_is_applied_everywhere_within_a_heartbeat_interval() {
     let mut cluster = fortified();
-    assert_eq!(cluster.put(FIRST, "a", "2"), Ok(Outcome::Done));
+    let put = cluster.start_put(FIRST, "a", "2");
+    assert_eq!(put.lock().unwrap().take(), Some(Ok(Outcome::Done)), "it waits for no timer");
     cluster.advance(millis(100));
     assert!(STORES.iter().all(|store| cluster.stored(*store, "a").as_deref() == Some(b"2")));
     cluster.pass(millis(20_000));

@@ -119,22 +119,6 @@ fn a_full_store_that_needs_a_snapshot_gets_no_message_even_as_the_only_follower(
 }
 
 #[test]
-fn below_version_4_the_pauses_between_entries_to_a_full_store_grow() {
-    let mut cluster = three_voters(ClusterVersion(3));
-    cluster.set_free_bytes(THIRD, 0);
-    cluster.pass(millis(1_000));
-    assert_eq!(cluster.put(FIRST, "a", "2"), Ok(Outcome::Done));
-    cluster.pass(millis(10_000));
-    cluster.sent.clear();
-    cluster.pass(millis(12_000));
-    assert_eq!(sent_count(&cluster, |it| entry_bytes(it) > 0), 4);
-    assert_eq!(
-        sent_count(&cluster, |it| matches!(it, StoreMessage::Heartbeat(it) if it.link.refuses_entries)),
-        0
-    );
-}
-
-#[test]
 fn few_regions_test_a_stuck_link_and_all_catch_up_when_it_works() {
     let (mut cluster, regions) = with_regions();
     cluster.lose(|_, to, it| {

@@ -12,10 +12,16 @@ fn of_all(start_ts: u64, names: &[String], kind: MutationKind) -> Prewrite {
     request
 }
 
-fn put_mebibyte(cluster: &mut Cluster, name: &str) {
-    let mut request = Prewrite { is_one_phase: true, ..prewrite(5, &[name]) };
-    request.mutations[0].value = vec![7; 1 << 20].into();
-    assert_eq!(outcome(cluster, TxnCommand::Prewrite(request)).first_error(), None);
+/// Commits a value to each key in entries of version 2, whose versions have even large values in them.
+fn with_old_values(mut cluster: Cluster, names: &[String], value_bytes: usize) -> Cluster {
+    let requests = names.iter().flat_map(|name| {
+        let mut request = prewrite(5, &[name]);
+        request.mutations[0].value = vec![7; value_bytes].into();
+        let commit = Commit { keys: vec![key(name)], start_ts: Timestamp(5), commit_ts: Timestamp(11) };
+        [TxnCommand::Prewrite(request).into(), TxnCommand::Commit(commit).into()]
+    });
+    cluster.apply_old_entries(RegionId::FIRST, ClusterVersion(2), requests);
+    known(cluster)
 }
 
 fn scan(ts: u64) -> Query {
@@ -67,9 +73,8 @@ fn the_largest_batch_of_a_stock_client_may_have_the_longest_primary() {
 
 #[test]
 fn one_phase_replaces_any_amount_of_values_of_version_2() {
-    let (mut cluster, names) = (known(Cluster::with_much_memory_at(ClusterVersion(2))), numbered(20));
-    names.iter().for_each(|name| put_mebibyte(&mut cluster, name));
-    cluster.upgrade(ClusterVersion::LATEST);
+    let names = numbered(20);
+    let mut cluster = with_old_values(Cluster::with_much_memory(), &names, 1 << 20);
     let request = Prewrite { is_one_phase: true, ..of_all(20, &names, MutationKind::Delete) };
     let committed = TxnOutcome::Prewritten { min_commit_ts: Timestamp::ZERO, commit_ts: Timestamp(21) };
     assert_eq!(outcome(&mut cluster, TxnCommand::Prewrite(request)), committed);
@@ -82,7 +87,9 @@ fn one_phase_replaces_any_amount_of_values_of_version_2() {
 #[test]
 fn the_answers_of_one_entry_are_bounded() {
     let mut cluster = known(Cluster::with_much_memory());
-    put_mebibyte(&mut cluster, "a");
+    let mut first = Prewrite { is_one_phase: true, ..prewrite(5, &["a"]) };
+    first.mutations[0].value = vec![7; 1 << 20].into();
+    assert_eq!(outcome(&mut cluster, TxnCommand::Prewrite(first)).first_error(), None);
     let TxnCommand::LockKeys(request) = lock(20, 0) else { unreachable!() };
     let command = TxnCommand::LockKeys(LockKeys { wants_values: true, ..request });
     cluster.hang(FIRST, "raft-0");
@@ -93,16 +100,15 @@ fn the_answers_of_one_entry_are_bounded() {
 }
 
 #[test]
-fn the_deletions_that_a_scan_has_passed_are_archived_once_and_from_version_3_on() {
-    let mut cluster = known(Cluster::with_much_memory_at(ClusterVersion(2)));
+fn the_deletions_that_a_scan_has_passed_are_archived_once() {
+    let mut cluster = known(Cluster::with_much_memory());
     for (start_ts, kind) in [(20, MutationKind::Put), (30, MutationKind::Delete)] {
         outcome(
             &mut cluster,
             TxnCommand::Prewrite(Prewrite { is_one_phase: true, ..of_all(start_ts, &numbered(100), kind) }),
         );
     }
-    for (version, entry_count) in [(2, 0), (3, 1), (3, 0)] {
-        cluster.upgrade(ClusterVersion(version));
+    for entry_count in [1, 0] {
         let before = cluster.last_index(FIRST);
         assert_eq!([scan(25), scan(40)].map(|query| count(cluster.read(FIRST, query))), [100, 0]);
         cluster.pass(Duration::from_secs(5));
@@ -150,20 +156,17 @@ fn a_full_disk_takes_deletions_and_leaves_room_to_finish_them() {
 
 #[test]
 fn a_follower_writes_small_entries_that_move_much_in_many_batches() {
-    let mut cluster = known(Cluster::at_version(ClusterVersion(2), 3));
-    cluster.grow_to_three_voters();
-    let mut first = Prewrite { is_one_phase: true, ..prewrite(5, &["a"]) };
-    first.mutations[0].value = vec![7; 256 << 10].into();
-    outcome(&mut cluster, TxnCommand::Prewrite(first));
-    cluster.hang(SECOND, "raft-0");
+    let mut cluster = with_old_values(Cluster::three_voters(), &["a".to_owned()], 256 << 10);
+    let follower = STORES.into_iter().find(|id| cluster.leader(RegionId::FIRST) != Some(*id)).unwrap();
+    cluster.hang(follower, "raft-0");
     // Each commit writes the value twice: 100 MiB in all.
     for start_ts in 20..220 {
         let keep = Prewrite { is_one_phase: true, ..of_all(start_ts, &["a".to_owned()], MutationKind::Keep) };
         assert_eq!(outcome(&mut cluster, TxnCommand::Prewrite(keep)).first_error(), None);
     }
-    let before = cluster.disk(SECOND).0.counters().kv_writes;
-    cluster.resume(SECOND, "raft-0");
+    let before = cluster.disk(follower).0.counters().kv_writes;
+    cluster.resume(follower, "raft-0");
     cluster.pass(Duration::from_secs(1));
-    let write_count = cluster.disk(SECOND).0.counters().kv_writes - before;
+    let write_count = cluster.disk(follower).0.counters().kv_writes - before;
     assert!((7..=9).contains(&write_count), "{write_count}");
 }

@@ -148,15 +148,3 @@ fn a_follower_that_has_not_heard_of_the_safe_point_refuses_collected_versions() 
     assert!(error.to_string().contains("safe point"), "{error}");
     assert_eq!(count(cluster.read_replica(SECOND, get("b", 50))), 1);
 }
-
-#[test]
-fn a_follower_sends_no_barrier_before_it_knows_of_the_upgrade() {
-    let mut cluster = known(Cluster::at_version(ClusterVersion(3), 3));
-    cluster.grow_to_three_voters();
-    assert_redirected(cluster.read_replica(SECOND, get("a", 100)));
-    assert_eq!(barrier_messages(&cluster), []);
-    cluster.store(SECOND).raise_version(ClusterVersion::LATEST);
-    cluster.settle();
-    assert_eq!(count(cluster.read_replica(SECOND, get("a", 100))), 0);
-    assert_eq!(commit_at_once(&mut cluster, RegionId::FIRST, "a", 10), 101);
-}

@@ -150,16 +150,6 @@ fn commit_at_once(cluster: &mut Cluster, region_id: RegionId, name: &str, newest
 }
 
 #[test]
-fn the_first_version_names_the_next_step() {
-    let mut cluster = Cluster::at_version(ClusterVersion::OLDEST_STORED, 1);
-    for error in
-        [run(&mut cluster, one_phase("a")).unwrap_err(), cluster.read(FIRST, get("a", 9)).unwrap_err()]
-    {
-        assert!(error.to_string().contains("sheaf upgrade finalize"), "{error}");
-    }
-}
-
-#[test]
 fn a_commit_comes_after_every_read_and_scan_of_locks_also_through_sleep() {
     let mut cluster = three_stores();
     assert_eq!(count(cluster.read(FIRST, get("a", 100))), 0);
@@ -187,7 +177,7 @@ fn a_read_waits_until_an_entry_that_it_must_see_is_visible() {
 #[test]
 fn a_waiting_read_ends_with_the_leadership() {
     // Without a lease, the other read would wait for the other stores too.
-    let mut cluster = known(Cluster::three_voters_with_leases(types::ClusterVersion::LATEST));
+    let mut cluster = known(Cluster::three_voters_with_leases());
     assert_eq!(commit_at_once(&mut cluster, RegionId::FIRST, "b", 10), 11);
     cluster.cut(FIRST);
     start(&mut cluster, RegionId::FIRST, one_phase("a"));
@@ -353,16 +343,19 @@ fn a_transaction_is_whole_after_a_death_at_each_write_of_its_store() {
     }
 }
 
+/// Locks of version 2 have their values in them, so a commit moves these.
 #[test]
-fn a_commit_of_large_values_takes_many_entries() {
-    let mut cluster = known(Cluster::with_much_memory_at(ClusterVersion(2)));
+fn a_commit_of_large_locks_of_version_2_takes_many_entries() {
+    let mut cluster = Cluster::with_much_memory();
     let names: Vec<_> = (0..script::by_tier(40, 200)).map(|at| format!("{at:03}")).collect();
     let names: Vec<_> = names.iter().map(String::as_str).collect();
-    for name in &names {
+    let prewrites = names.iter().map(|name| {
         let mut request = Prewrite { primary: key(names[0]), ..prewrite(20, &[name]) };
         request.mutations[0].value = vec![7; 1 << 20].into();
-        assert_eq!(outcome(&mut cluster, TxnCommand::Prewrite(request)).first_error(), None);
-    }
+        TxnCommand::Prewrite(request).into()
+    });
+    cluster.apply_old_entries(RegionId::FIRST, ClusterVersion(2), prewrites);
+    cluster = known(cluster);
     let before = cluster.last_index(FIRST);
     assert_eq!(outcome(&mut cluster, commit(&names)), TxnOutcome::Done);
     let bytes_per_entry = (names.len() << 20) as u64 / cluster.last_index(FIRST).since(before);

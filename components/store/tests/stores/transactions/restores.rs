@@ -50,17 +50,23 @@ fn a_closed_range_takes_no_new_lock_and_lets_older_ones_end() {
 }
 
 #[test]
-fn only_the_owner_of_a_restore_ends_older_transactions_and_from_version_4_on() {
-    for (version, owner, is_ended) in [(4, 50, true), (3, 50, false), (4, 0, false), (4, u64::MAX, false)] {
-        let mut cluster = known(Cluster::at_version(ClusterVersion(version), 1));
+fn only_the_owner_of_a_restore_ends_older_transactions_and_not_in_an_entry_of_version_3() {
+    for (is_old, owner, is_ended) in
+        [(false, 50, true), (true, 50, false), (false, 0, false), (false, u64::MAX, false)]
+    {
+        let mut cluster = known(Cluster::with_stores(1));
         outcome(&mut cluster, TxnCommand::Prewrite(prewrite(20, &["a"])));
         let range = KeyRange::new(key("m"), "");
         let fence = Request::from(Command::Fence { range: range.clone(), least_owner: 50, closed: None });
-        for request in [fence, Request { owner, ..Request::from(TxnCommand::DeleteRange(range)) }] {
-            submit(&mut cluster, RegionId::FIRST, request);
+        let requests = [fence, Request { owner, ..Request::from(TxnCommand::DeleteRange(range)) }];
+        if is_old {
+            cluster.apply_old_entries(RegionId::FIRST, ClusterVersion(3), requests);
+            cluster = known(cluster);
+        } else {
+            requests.into_iter().for_each(|request| submit(&mut cluster, RegionId::FIRST, request));
         }
         let older = run(&mut cluster, TxnCommand::Prewrite(prewrite(40, &["n"])));
-        assert_eq!(older.is_err(), is_ended, "version {version}, owner {owner}: {older:?}");
+        assert_eq!(older.is_err(), is_ended, "old: {is_old}, owner {owner}: {older:?}");
         assert!(run(&mut cluster, TxnCommand::Prewrite(prewrite(60, &["o"]))).is_ok());
         assert_eq!(
             outcome(&mut cluster, commit(&["a"])),

@@ -5,14 +5,14 @@ use std::ops::ControlFlow;
 use types::ClusterVersion;
 
 use super::*;
-use crate::merges::two_regions_at;
+use crate::merges::two_regions_on;
 
 fn brief(key: &str, ttl_seconds: u64) -> Command {
     Command::Put(Pair { key: key.to_owned().into(), value: "v".into(), ttl_seconds })
 }
 
-fn with_large_values(version: ClusterVersion) -> Cluster {
-    let mut cluster = two_regions_at(version, STORES[1]);
+fn with_large_values(cluster: Cluster) -> Cluster {
+    let mut cluster = two_regions_on(cluster, STORES[1]);
     set_time(&cluster, 0);
     for (region_id, key) in [(RegionId::FIRST, "a"), (CHILD, "z")] {
         run(&mut cluster, region_id, put(key, &"v".repeat(100_000)));
@@ -36,7 +36,7 @@ fn changes_after(cluster: &mut Cluster, consumer: &mut Consumer, seconds: u32) -
 
 #[test]
 fn keys_from_before_the_feed_expire_in_a_region_that_sleeps_and_nowhere_else() {
-    let mut cluster = with_large_values(ClusterVersion::LATEST);
+    let mut cluster = with_large_values(Cluster::with_stores(3));
     for (region_id, key, ttl_seconds) in [(RegionId::FIRST, "b", 5), (CHILD, "n", 20), (CHILD, "o", 100)] {
         run(&mut cluster, region_id, brief(key, ttl_seconds));
     }
@@ -55,7 +55,7 @@ fn keys_from_before_the_feed_expire_in_a_region_that_sleeps_and_nowhere_else() {
 
 #[test]
 fn a_lock_that_is_renewed_costs_no_search_and_no_entry_until_it_expires() {
-    let mut cluster = with_large_values(ClusterVersion::LATEST);
+    let mut cluster = with_large_values(Cluster::with_stores(3));
     let mut consumer = watch_all(&mut cluster);
     run(&mut cluster, RegionId::FIRST, brief("lock", 8));
     assert_eq!(changes_after(&mut cluster, &mut consumer, 3), "lock=v");
@@ -72,7 +72,7 @@ fn a_lock_that_is_renewed_costs_no_search_and_no_entry_until_it_expires() {
 
 #[test]
 fn an_expiry_survives_a_merge_a_split_a_power_loss_and_another_leader() {
-    let mut cluster = with_large_values(ClusterVersion::LATEST);
+    let mut cluster = with_large_values(Cluster::with_stores(3));
     for (key, ttl_seconds) in [("n", 10), ("o", 20), ("p", 45), ("q", 60)] {
         run(&mut cluster, CHILD, brief(key, ttl_seconds));
     }
@@ -106,7 +106,7 @@ fn a_replica_that_has_got_its_keys_by_a_snapshot_announces_their_expiry() {
 
 #[test]
 fn more_keys_expire_than_a_timetable_holds() {
-    let mut cluster = with_large_values(ClusterVersion::LATEST);
+    let mut cluster = with_large_values(Cluster::with_stores(3));
     let mut consumer = watch_all(&mut cluster);
     let key = |number: u64| format!("n{number:05}{}", "k".repeat(4_000));
     let key_count = cluster.ledger(FIRST).limit_bytes() / 8 / 4_000 * 2;
@@ -120,22 +120,22 @@ fn more_keys_expire_than_a_timetable_holds() {
 
 #[test]
 fn an_expiry_is_no_change_until_version_5_is_active() {
-    let mut cluster = with_large_values(ClusterVersion(4));
+    let mut cluster = with_large_values(Cluster::unfinalized(3));
     let mut consumer = watch_all(&mut cluster);
     [brief("n", 1), brief("o", 15)].into_iter().for_each(|command| run(&mut cluster, CHILD, command));
     cluster.pass(2 * SECOND);
     cluster.store(STORES[1]).remove_expired(STORES[1]);
     assert_eq!(changes_after(&mut cluster, &mut consumer, 2), "n=v o=v");
     assert_eq!(STORES.map(|id| cluster.stored(id, "n")), [None, None, None]);
-    cluster.upgrade(ClusterVersion::LATEST);
+    cluster.finalize();
     assert_eq!(changes_after(&mut cluster, &mut consumer, 13), "-o");
 }
 
 #[test]
 fn a_value_of_version_1_goes_without_a_change_because_a_replica_may_lack_it() {
-    let mut cluster = with_large_values(ClusterVersion::OLDEST_STORED);
-    run(&mut cluster, CHILD, brief("n", 20));
-    cluster.upgrade(ClusterVersion::LATEST);
+    let mut cluster = with_large_values(Cluster::with_stores(3));
+    cluster.apply_old_entries(CHILD, ClusterVersion(1), [brief("n", 20).into()]);
+    assert!(cluster.stored(FIRST, "n").is_some());
     let mut consumer = watch_all(&mut cluster);
     assert_eq!(changes_after(&mut cluster, &mut consumer, 25), "");
     assert_eq!(cluster.stored(FIRST, "n"), None);
@@ -143,7 +143,7 @@ fn a_value_of_version_1_goes_without_a_change_because_a_replica_may_lack_it() {
 
 #[test]
 fn a_replica_that_applies_a_put_and_its_removal_in_one_round_writes_the_same_row() {
-    let mut cluster = with_large_values(ClusterVersion::LATEST);
+    let mut cluster = with_large_values(Cluster::with_stores(3));
     run(&mut cluster, CHILD, brief("p", 1));
     cluster.pass(SECOND);
     ["apply-0", "apply-1"].into_iter().for_each(|actor| cluster.hang(STORES[2], actor));
