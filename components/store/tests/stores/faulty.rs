@@ -136,10 +136,12 @@ fn a_peer_remembers_few_unknown_senders() {
         let mut cluster = three_voters();
         let body = MessageBody::AppendAccepted { match_index: Index(1), echo: Echo::default() };
         let StoreMessage::Raft(mut forged) = cluster.message(FIRST, THIRD, body) else { panic!("it is one") };
-        for id in (100_000..100_000 + sender_count).map(PeerId) {
+        let mut messages = (0..10_000).map(|number| {
+            let id = PeerId(100_000 + number % sender_count);
             (forged.from, forged.message.from) = (PeerIdentity { id, store_id: SECOND, ..forged.from }, id);
-            cluster.receive(THIRD, SECOND, StoreMessage::Raft(forged.clone()));
-        }
+            StoreMessage::Raft(forged.clone())
+        });
+        (0..100).for_each(|_| cluster.receive_all(THIRD, SECOND, messages.by_ref().take(100).collect()));
         cluster.end(THIRD)
     };
     let (few, many) = (memory_after(100), memory_after(10_000));

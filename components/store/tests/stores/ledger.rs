@@ -27,10 +27,13 @@ fn three_stores() -> Cluster {
     cluster
 }
 
-/// Writes about 60 MiB within an hour, which is more than sixty times the memory of a store. No write may notice that
-/// one follower receives nothing.
-fn write_for_an_hour(cluster: &mut Cluster) {
-    for number in 0..3_600 {
+fn outage_seconds() -> usize {
+    script::by_tier(360, 3_600)
+}
+
+/// Writes as much as a store has memory in about each minute. No write may notice that one follower receives nothing.
+fn write_through_outage(cluster: &mut Cluster) {
+    for number in 0..outage_seconds() {
         for key in 0..8 {
             let put = cluster.put(FIRST, &format!("key-{key}"), &value(number));
             assert_eq!(put, Ok(Outcome::Done), "after {number} s");
@@ -48,27 +51,27 @@ fn assert_at_rest(cluster: &mut Cluster) {
     for store in cluster.stores() {
         assert_eq!(cluster.ledger(store).reserved_bytes(), 0, "store {store} has nothing to do");
     }
-    let newest = value(3_599);
+    let newest = value(outage_seconds() - 1);
     for store in cluster.stores() {
         assert_eq!(cluster.stored(store, "key-7").as_deref(), Some(newest.as_bytes()), "store {store}");
     }
 }
 
 #[test]
-fn a_follower_that_is_gone_for_an_hour_does_not_make_the_others_grow() {
+fn a_follower_that_is_gone_for_long_does_not_make_the_others_grow() {
     let mut cluster = three_stores();
     cluster.cut(THIRD);
-    write_for_an_hour(&mut cluster);
+    write_through_outage(&mut cluster);
     cluster.heal(THIRD);
     assert_at_rest(&mut cluster);
 }
 
 #[test]
-fn a_follower_without_space_for_an_hour_does_not_make_the_others_grow() {
+fn a_follower_without_space_for_long_does_not_make_the_others_grow() {
     let mut cluster = three_stores();
     cluster.set_free_bytes(THIRD, 0);
     cluster.pass(Duration::from_secs(1));
-    write_for_an_hour(&mut cluster);
+    write_through_outage(&mut cluster);
     assert_eq!(
         cluster.ledger(THIRD).refusal_count(Account::Received),
         0,

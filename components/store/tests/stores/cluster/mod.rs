@@ -328,10 +328,10 @@ impl Cluster {
         self.stores.keys().copied().collect()
     }
 
-    /// Runs all actors until none has work, without a change of the time.
-    pub(crate) fn settle(&mut self) {
+    /// Runs all actors until none has work, without a change of the time. Returns the time until one has work again.
+    pub(crate) fn settle(&mut self) -> Duration {
         for _ in 0..SETTLE_ROUNDS_MAX {
-            let mut is_idle = !self.deliver();
+            let (mut is_idle, mut idle_time) = (!self.deliver(), Duration::MAX);
             let stalled = self.stalled;
             for (id, running) in self.stores.iter_mut().filter(|(id, _)| stalled != Some(**id)) {
                 let now = running.clock.now();
@@ -345,14 +345,17 @@ impl Cluster {
                         continue;
                     }
                     let has_mail = actor.take_mail(usize::MAX);
-                    if has_mail || actor.deadline().is_some_and(|deadline| deadline <= now.monotonic) {
+                    let deadline = actor.deadline();
+                    if has_mail || deadline.is_some_and(|deadline| deadline <= now.monotonic) {
                         actor.run(now);
                         is_idle = false;
+                    } else if let Some(deadline) = deadline {
+                        idle_time = idle_time.min(deadline.since(now.monotonic));
                     }
                 }
             }
             if is_idle {
-                return;
+                return idle_time;
             }
         }
         panic!("an actor has work without end");
@@ -360,19 +363,21 @@ impl Cluster {
 
     /// Lets time pass in steps of a millisecond.
     pub(crate) fn advance(&mut self, duration: Duration) {
-        for _ in 0..duration.as_millis() {
-            self.settle();
-            self.time.pass(Duration::from_millis(1));
-        }
-        self.settle();
+        self.take_steps(duration, Duration::from_millis(1));
     }
 
     /// Lets a long time pass, in steps of half a heartbeat interval.
     pub(crate) fn pass(&mut self, duration: Duration) {
-        let step = Duration::from_millis(50);
-        for _ in 0..duration.as_millis() / step.as_millis() {
-            self.settle();
-            self.time.pass(step);
+        self.take_steps(duration, Duration::from_millis(50));
+    }
+
+    /// Lets the whole steps of a duration pass. Those in which no actor has work pass at once.
+    fn take_steps(&mut self, duration: Duration, step: Duration) {
+        let mut steps_left = duration.as_nanos() / step.as_nanos();
+        while steps_left > 0 {
+            let count = self.settle().as_nanos().div_ceil(step.as_nanos()).min(steps_left);
+            self.time.pass(step * u32::try_from(count).expect("it is short"));
+            steps_left -= count;
         }
         self.settle();
     }
