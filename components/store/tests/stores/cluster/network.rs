@@ -156,5 +156,5 @@ impl Cluster {
 }
 
 pub(crate) fn heartbeat_body(commit: Index) -> MessageBody {
-    MessageBody::Heartbeat { commit, echo: raft::Echo::default(), offers_sleep: false }
+    MessageBody::Heartbeat { commit, echo: raft::Echo::default() }
 }
