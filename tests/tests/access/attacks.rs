@@ -52,7 +52,7 @@ async fn a_store_cannot_speak_for_another() -> Result<()> {
             from_store_id: victim,
             from_incarnation: 2,
             to_store_id,
-            cluster_version: 1,
+            cluster_version: types::ClusterVersion::OLDEST_RUNNING.0,
             ..LaneOpen::default()
         };
         let frames = stream::iter([Frame { sequence: 1, open: Some(open), messages: Vec::new() }

@@ -141,35 +141,6 @@ async fn only_the_last_row_of_a_key_is_imported_and_counted() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn version_2_refuses_the_largest_pair_of_a_transaction_before_any_change() -> Result<()> {
-    let (form, key) = (Form(KeyMode::Txn, ""), Bytes::from("large"));
-    let largest = Bytes::from(vec![b'v'; value_bytes_max(&form.stored(&key))]);
-    let source = Cluster::start(Options { stores: 1, keys: form.0, ..Options::default() }).await?;
-    let (pairs, repository) = ([(key, largest)].into(), repository_of(&source));
-    eventually("the pair", TIMEOUT, async || form.write(&source, &pairs).await).await?;
-    source.sheaf(&format!("backup create {repository}"), 0).await?;
-    source.sheaf(&format!("key export --out {repository}/keys.csv"), 0).await?;
-
-    let (_, old) = tests::Golden::unpack("format-2-txn")?;
-    old.whole(3).await?;
-    // The archive has an open restore, and locks that never end.
-    eventually("the open restore", TIMEOUT, async || {
-        old.json("status", 0).await?["restore"].as_object().map(drop).context("there is none")
-    })
-    .await?;
-    old.sheaf("backup abandon --yes", 0).await?;
-    for line in [
-        format!("backup restore {repository} --prefix large --replace --yes"),
-        format!("key import {repository}/keys.csv --yes"),
-    ] {
-        let refused = old.sheaf(&line, 5).await?;
-        ensure!(refused.error.contains("upgrade finalize"), "{refused:?}");
-    }
-    ensure!(form.write(&old, &pairs).await.is_err(), "the stores refuse it too");
-    Ok(())
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_backup_shows_among_the_shares_of_background_work() -> Result<()> {
     let cluster = filled(1).await?;
     let await_share = async |is_zero: bool| {

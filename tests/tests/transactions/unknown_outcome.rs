@@ -42,14 +42,11 @@ async fn a_commit_of_unknown_outcome_fails_the_call_of_every_client_but_ours() -
         request_ids: vec![1],
         ..Default::default()
     };
-    // The last two are our client: of this version, and of format 3.
+    // The last one is our client.
     let mut callers = Vec::new();
-    for (agent, header) in [
-        ("grpc-go/1.54.0", None),
-        ("tonic/0.14.2", None),
-        ("tonic/0.14.2", Some("sheaf-client")),
-        ("tonic/0.14.2", Some("sheaf-wants-progress")),
-    ] {
+    for (agent, header) in
+        [("grpc-go/1.54.0", None), ("tonic/0.14.2", None), ("tonic/0.14.2", Some("sheaf-client"))]
+    {
         let endpoint = Endpoint::new(format!("http://{}", cluster.addresses()[leader]))?.user_agent(agent)?;
         callers.push((TikvClient::new(endpoint.connect().await?), header));
     }
@@ -81,7 +78,7 @@ async fn check(
         );
         return Ok(());
     }
-    // With `NOT_BEGUN`, our client of format 2 would take the commit for one that never ran.
+    // With `NOT_BEGUN`, a client would take the commit for one that never ran.
     let is_unknown = |status: &tonic::Status| {
         status.message().contains("may be committed") && !status.metadata().contains_key(proto::NOT_BEGUN)
     };
