@@ -10,19 +10,28 @@ use tests::{Cluster, Load, Options};
 const KEYS: u64 = 12;
 const CLIENTS: u64 = 8;
 
+/// Only a write at the moment of the fault may be undetermined.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn killing_the_leaders_store_loses_nothing() -> Result<()> {
-    let mut cluster = Cluster::start(Options::default()).await?;
+async fn no_request_fails_while_the_leaders_store_is_killed_paused_or_cut_off() -> Result<()> {
+    let mut cluster = Cluster::start(Options { has_wires: true, ..Options::default() }).await?;
+    cluster.whole(3).await?;
     let load = Load::start(cluster.client().await?, CLIENTS, KEYS);
-    for _ in 0..3 {
-        load.run_for(1_000).await?;
+    let faults: [fn(&mut Cluster, usize, bool) -> Result<()>; 3] = [
+        |cluster, at, is_on| if is_on { cluster.kill(at) } else { cluster.spawn(at) },
+        |cluster, at, is_on| cluster.signal(at, if is_on { Signal::STOP } else { Signal::CONT }),
+        |cluster, at, is_on| cluster.set_cut_off(at, is_on),
+    ];
+    for set_fault in faults {
+        load.run_for(300).await?;
         let leader = cluster.leader().await?;
-        cluster.kill(leader)?;
-        load.run_for(1_000).await?;
-        cluster.spawn(leader)?;
+        for is_on in [true, false] {
+            set_fault(&mut cluster, leader, is_on)?;
+            load.run_for(500).await?;
+        }
+        cluster.whole(3).await?;
     }
-    load.run_for(500).await?;
-    println!("{:?}", load.finish().await?);
+    let tally = load.finish().await?;
+    assert_eq!(tally.failed, 0, "{tally:?}");
     Ok(())
 }
 
@@ -36,22 +45,6 @@ async fn killing_every_store_loses_nothing() -> Result<()> {
         (0..3).try_for_each(|at| cluster.spawn(at))?;
         load.run_for(500).await?;
     }
-    println!("{:?}", load.finish().await?);
-    Ok(())
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_that_is_stopped_until_others_have_written_serves_nothing_stale() -> Result<()> {
-    let cluster = Cluster::start(Options::default()).await?;
-    let load = Load::start(cluster.client().await?, CLIENTS, KEYS);
-    load.run_for(1_000).await?;
-    let leader = cluster.leader().await?;
-    cluster.signal(leader, Signal::STOP)?;
-    // The stopped store is not asked, so this is its successor.
-    cluster.leader().await?;
-    load.run_for(1_000).await?;
-    cluster.signal(leader, Signal::CONT)?;
-    load.run_for(1_000).await?;
     println!("{:?}", load.finish().await?);
     Ok(())
 }

@@ -7,6 +7,5 @@ mod limits;
 mod messages;
 mod moves;
 pub(crate) mod requests;
-mod splits;
 mod start;
 mod twins;

@@ -16,7 +16,7 @@ use client::{
 use proto::{kvrpcpb, tikvpb::tikv_client::TikvClient};
 use rustix::process::Signal;
 use serde_json::Value;
-use tests::{Cluster, FaultyMachines, Fsync, Options, Verb, eventually, region_context};
+use tests::{Cluster, FaultyMachines, Fsync, Options, Verb, eventually, items, region_context};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,
@@ -49,6 +49,7 @@ const HEALTHY: Reports = Reports {
 };
 
 const FEW_COPIES: &str = "sheaf_store_regions_with_few_copies";
+const WITHOUT_MAJORITY: &str = "sheaf_store_regions_without_majority";
 const WITHOUT_WRITES: &str = "sheaf_store_regions_without_writes";
 
 impl Reports {
@@ -381,6 +382,7 @@ async fn lost_stores_degrade_a_cluster_and_then_take_its_majority() -> Result<()
         series: &[FEW_COPIES],
     };
     one.wait(&cluster, 0).await?;
+    await_gauges(&cluster, [2.0, 0.0]).await?;
 
     cluster.kill(1)?;
     let most = Reports {
@@ -388,7 +390,7 @@ async fn lost_stores_degrade_a_cluster_and_then_take_its_majority() -> Result<()
         words: "1 of 1 regions can be neither read nor written",
         codes: &["no-majority", "down"],
         failed_check: Some("placement-leader-known"),
-        series: &[FEW_COPIES, "sheaf_store_regions_without_majority"],
+        series: &[FEW_COPIES, WITHOUT_MAJORITY],
     };
     most.wait(&cluster, 0).await?;
     assert_eq!(
@@ -396,7 +398,23 @@ async fn lost_stores_degrade_a_cluster_and_then_take_its_majority() -> Result<()
         Value::Null,
         "no copy leads without a majority"
     );
-    Ok(())
+    let stores = cluster.json("status", 10).await?["stores"].take();
+    let own = items(&stores).iter().find(|store| store["address"] == cluster.addresses()[0]);
+    ensure!(own.is_some_and(|store| store["state"] == "up"), "{stores}");
+    await_gauges(&cluster, [2.0, 2.0]).await?;
+
+    cluster.spawn(1)?;
+    one.wait(&cluster, 1).await
+}
+
+/// Waits until the first store counts so many regions with few replicas, and without a majority. The placement group is one.
+async fn await_gauges(cluster: &Cluster, wanted: [f64; 2]) -> Result<()> {
+    eventually("the gauges", END_TIMEOUT, async || {
+        let counts = cluster.metrics(0, [FEW_COPIES, WITHOUT_MAJORITY]).await?;
+        ensure!(counts == wanted, "{counts:?}, not {wanted:?}");
+        Ok(())
+    })
+    .await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -472,7 +490,10 @@ async fn one_store_that_waits_for_others_is_degraded() -> Result<()> {
     alone.wait(&cluster, 0).await?;
     let listed = cluster.sheaf("region list --problem few-copies", 0).await?.output;
     ensure!(listed.starts_with("1 region,") && listed.contains("1 of 3"), "{listed}");
-    Ok(())
+
+    let warned = cluster.sheaf("setting set replicas 5 --yes", 0).await?.error;
+    ensure!(warned.contains("Warning: the cluster has 1 store for 5 replicas"), "{warned}");
+    Reports { words: "1 store for 5 replicas", ..alone }.wait(&cluster, 0).await
 }
 
 #[tokio::test]

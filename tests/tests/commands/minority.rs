@@ -137,24 +137,3 @@ async fn a_store_that_does_not_know_all_regions_shows_its_own() -> Result<()> {
     assert_eq!(page["regions"][0]["id"], 2, "the console's map");
     cluster.sheaf("op list", 6).await.map(drop)
 }
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn gauges_count_the_regions_in_danger_without_placement() -> Result<()> {
-    let mut cluster = Cluster::start(Options::default()).await?;
-    cluster.whole(3).await?;
-    let [open, limit, version] =
-        cluster.metrics(0, ["process_open_fds", "process_max_fds", "sheaf_build_info"]).await?;
-    assert!(0.0 < open && open < limit && version > 0.0, "{open} of {limit} files, {version}");
-    // The store has a peer of the first region, and one of the placement group.
-    for (killed, wanted) in [(None, [0.0, 0.0]), (Some(1), [0.0, 2.0]), (Some(2), [2.0, 2.0])] {
-        killed.map(|at| cluster.kill(at)).transpose()?;
-        eventually("the gauges", END_TIMEOUT, async || {
-            let names = ["sheaf_store_regions_without_majority", "sheaf_store_regions_with_few_copies"];
-            let counts = cluster.metrics(0, names).await?;
-            ensure!(counts == wanted, "{counts:?}, not {wanted:?}");
-            Ok(())
-        })
-        .await?;
-    }
-    Ok(())
-}

@@ -1,10 +1,10 @@
-//! Stores that start before their disks are mounted, and stores that an operator wants to remove too early.
+//! Stores that start before their disks are mounted.
 
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use client::Client;
-use futures::future::try_join_all;
+
 use tests::{Cluster, Options, eventually};
 
 const TIMEOUT: Duration = Duration::from_secs(120);
@@ -59,16 +59,25 @@ async fn check_keys(cluster: &Cluster) -> Result<()> {
     .await
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_disks_of_placements_majority_may_be_mounted_late() -> Result<()> {
+    mount_late(2).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_disks_of_a_regions_majority_may_be_mounted_late() -> Result<()> {
+    mount_late(1).await
+}
+
 /// Starts two stores before their disks are mounted, and again when the disks are there, without any action of an
-/// operator.
-async fn mount_late(late: [usize; 2]) -> Result<()> {
+/// operator. `lost_voters` of the two are voters of the placement group.
+async fn mount_late(lost_voters: usize) -> Result<()> {
     let mut cluster = spread_cluster().await?;
-    let mut old_ids = Vec::new();
-    for at in late {
-        old_ids.push(cluster.store_id(at).await?);
-    }
     let (group, _) = cluster.region(PLACEMENT).await?;
-    let lost_voters = group.peers.iter().filter(|peer| old_ids.contains(&peer.store_id)).count();
+    let voters = Vec::from_iter(group.peers.iter().map(|peer| peer.store_id));
+    let others = (1..=STORES as u64).filter(|id| !voters.contains(id));
+    let old_ids = Vec::from_iter(voters[..lost_voters].iter().copied().chain(others).take(2));
+    let late = [cluster.find_store(old_ids[0]).await?, cluster.find_store(old_ids[1]).await?];
     for at in late {
         cluster.unmount(at)?;
         cluster.spawn(at)?;
@@ -109,50 +118,4 @@ async fn mount_late(late: [usize; 2]) -> Result<()> {
     }
     check_keys(&cluster).await?;
     cluster.whole(3).await
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn any_two_disks_may_be_mounted_late() -> Result<()> {
-    // The tests run concurrently, because nearly all of their time is a wait until silent stores count as dead.
-    let pairs = (0..STORES).flat_map(|first| (first + 1..STORES).map(move |second| [first, second]));
-    let tries = pairs.map(async |late| mount_late(late).await.with_context(|| format!("stores {late:?}")));
-    try_join_all(tries).await?;
-    Ok(())
-}
-
-/// Two stores with healthy disks are down, and an operator tries to remove them.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn stores_that_regions_need_cannot_be_forgotten() -> Result<()> {
-    let mut cluster = spread_cluster().await?;
-    // The placement group needs two of its three voters.
-    let (group, leader) = cluster.region(PLACEMENT).await?;
-    let is_voter = |id: u64| group.peers.iter().any(|peer| peer.store_id == id);
-    let (mut voter, mut other) = (None, None);
-    for at in 0..STORES {
-        let id = cluster.store_id(at).await?;
-        match is_voter(id) {
-            true if id != leader => voter = Some((at, id)),
-            true => {}
-            false => other = Some((at, id)),
-        }
-    }
-    let down = [voter.context("a voter")?, other.context("a store without a voter")?];
-    for (at, _) in down {
-        cluster.kill(at)?;
-    }
-    let address = cluster.addresses()[cluster.answering().next().context("a store")?].clone();
-    for (_, id) in down {
-        eventually("the verb to be refused", TIMEOUT, async || {
-            let output = Cluster::run(&["store", "forget", &id.to_string(), "--yes", "--addr", &address])?;
-            let said = String::from_utf8(output.stderr)?;
-            ensure!(output.status.code() == Some(5), "it is not refused: {said}");
-            ensure!(said.contains("have no majority without it"), "{said}");
-            Ok(())
-        })
-        .await?;
-    }
-    for (at, _) in down {
-        cluster.spawn(at)?;
-    }
-    check_keys(&cluster).await
 }

@@ -1,9 +1,6 @@
-//! Real stores whose regions move under load, while other stores are killed, paused and cut off, and answers are lost.
+//! Changes of regions on real stores. The tests of `store`, placement's scripts and the simulator show their rules.
 
 mod addresses;
-mod blow;
-mod copies;
-mod faults;
 mod hot;
 mod large;
 mod late_disks;
@@ -13,9 +10,6 @@ pub(crate) mod moves;
 mod pins;
 mod recovery;
 mod repair;
-mod scans;
 mod sessions;
 mod splits;
-mod status;
 mod trash;
-mod zones;

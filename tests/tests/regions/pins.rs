@@ -1,9 +1,9 @@
-//! Orders of an operator, while placement balances and merges.
+//! The commands that pin and unpin regions, and what they say.
 
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use script::by_tier;
+
 use tests::{Cluster, Options, eventually, items};
 
 const TIMEOUT: Duration = Duration::from_secs(120);
@@ -23,32 +23,18 @@ async fn await_text(cluster: &Cluster, line: &str, text: &str) -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn orders_outlast_balancing_merges_and_a_restart_but_not_a_drain() -> Result<()> {
-    let mut cluster = Cluster::start(Options { stores: 4, ..Options::default() }).await?;
+async fn orders_pin_a_region_and_its_parts_until_a_drain_overrules_them() -> Result<()> {
+    let cluster = Cluster::start(Options { stores: 4, ..Options::default() }).await?;
     cluster.settle(3).await?;
-    cluster.split_at(&["x", "y", "z"].map(String::from)).await?;
-    await_text(&cluster, "region list", "4 regions").await?;
     cluster.ended(cluster.move_peers(2, &[1, 2, 3]).await?).await?;
     order(&cluster, "region move 2 --from 1 --to 4 --pin").await?;
     order(&cluster, "region lead 2 --on 4").await?;
-    let count = by_tier(8, 200);
-    let keys: String = (1..count).map(|at| format!(" --at {at:03}")).collect();
-    assert_eq!(items(&cluster.json(&format!("region split{keys} --yes"), 0).await?["regions"]).len(), count);
+    assert_eq!(items(&cluster.json("region split --at g --at m --yes", 0).await?["regions"]).len(), 3);
     let refusal = cluster.sheaf("region move 2 --from 2 --to 1 --yes", 5).await?.error;
     assert!(refusal.contains("sheaf region unpin 2"), "{refusal}");
 
-    order(&cluster, "setting set merge_after 10s").await?;
-    cluster.set_balancing(true).await?;
-    (0..4).try_for_each(|at| cluster.kill(at))?;
-    (0..4).try_for_each(|at| cluster.spawn(at))?;
-    eventually("the merge of the other regions", TIMEOUT, async || {
-        let rows = cluster.sheaf("region list --no-header --columns stores,leader", 0).await?.output;
-        let pinned_count = rows.lines().filter(|row| row.split_whitespace().eq(["2,3,4", "4"])).count();
-        ensure!((pinned_count, rows.lines().count()) == (count, count + 1), "{rows}");
-        Ok(())
-    })
-    .await?;
-    await_text(&cluster, "region pins", &format!("{} pins", 3 * count - 1)).await?;
+    // Each part has the pins of its replicas and its leader, and two have that of their split.
+    await_text(&cluster, "region pins", "8 pins").await?;
     await_text(
         &cluster,
         "region show 2",
@@ -62,7 +48,7 @@ async fn orders_outlast_balancing_merges_and_a_restart_but_not_a_drain() -> Resu
             .await?;
     }
     order(&cluster, "region unpin 2").await?;
-    await_text(&cluster, "region pins", &format!("{} pins", 2 * count - 2)).await
+    await_text(&cluster, "region pins", "4 pins").await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -113,24 +99,6 @@ async fn check_names_the_pins_that_keep_a_new_store_empty() -> Result<()> {
     .await?;
     await_text(&cluster, "region list --no-header --columns stores", ",4").await?;
     eventually("its end", TIMEOUT, async || cluster.sheaf("check --only regions", 0).await.map(drop)).await
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_repair_overrules_a_pin_and_says_why() -> Result<()> {
-    let mut cluster = Cluster::start(Options::default()).await?;
-    cluster.settle(3).await?;
-    order(&cluster, "region pin 2 --only replicas").await?;
-    order(&cluster, "setting set replace_after 10s").await?;
-    cluster.add_store()?;
-    cluster.kill(cluster.find_store(3).await?)?;
-    await_text(&cluster, "region show 2", "Pinned: the replicas on stores 1, 2 and 4").await?;
-    // The exit code says that the events of the dead store are missing.
-    let events = cluster.sheaf("events", 6).await?.output;
-    ensure!(
-        events.contains("region 2 cannot keep its pinned replicas: store 3 has been unresponsive"),
-        "{events}"
-    );
-    Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

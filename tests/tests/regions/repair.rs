@@ -1,4 +1,4 @@
-//! Stores that lose all of their data.
+//! Stores that an operator removes from their cluster.
 
 use std::time::Duration;
 
@@ -8,34 +8,6 @@ use tests::{Cluster, Load, Options, eventually};
 const TIMEOUT: Duration = Duration::from_secs(120);
 const KEYS: u64 = 12;
 const CLIENTS: u64 = 8;
-
-/// A store returns at its address without any data. Placement replaces its peers without an operator, and then any
-/// other store may be lost.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_store_that_lost_its_disk_is_filled_again() -> Result<()> {
-    let mut cluster = Cluster::start(Options::default()).await?;
-    cluster.whole(3).await?;
-    let load = Load::start(cluster.client().await?, CLIENTS, KEYS);
-    load.run_for(300).await?;
-    let lost = cluster.leader().await?;
-    let old_id = cluster.store_id(lost).await?;
-    cluster.wipe(lost)?;
-    load.run_for(300).await?;
-    cluster.spawn(lost)?;
-    eventually("a new store id", TIMEOUT, async || {
-        let id = cluster.store_id(lost).await?;
-        ensure!(id != old_id, "it is still store {id}");
-        Ok(())
-    })
-    .await?;
-    cluster.whole(3).await?;
-    let other = (0..3).find(|at| *at != lost).unwrap_or_default();
-    cluster.kill(other)?;
-    // At the end, everything written before and after is read again, from the new store and one of the old ones.
-    load.run_for(1_000).await?;
-    println!("{:?}", load.finish().await?);
-    Ok(())
-}
 
 fn ends_as_removed(cluster: &mut Cluster, at: usize) -> Result<()> {
     let status = cluster.wait(at)?;

@@ -94,6 +94,8 @@ async fn every_metric_is_well_formed_and_there_once() {
         line.parse::<f64>().expect("a number")
     };
     assert!(value("process_cpu_seconds_total") > 0.0);
+    assert!(0.0 < value("process_open_fds") && value("process_open_fds") < value("process_max_fds"));
+    assert_eq!(cluster.metrics(0, ["sheaf_build_info"]).await.expect("it is there"), [1.0]);
     assert_eq!(value("sheaf_server_requests_total{method=\"raw_put\"}"), 2.0, "one of them in a batch");
     assert_eq!(value("sheaf_server_requests_total{method=\"raw_get\"}"), 2.0);
 }

@@ -9,7 +9,7 @@ mod sizes;
 mod splits;
 mod start;
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 use client::KeyMode;
 use proto::{
@@ -102,7 +102,7 @@ async fn placement_answers_every_question() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn streams_of_placement_answer_and_end() {
-    let (_cluster, api) = single(KeyMode::Raw).await;
+    let (cluster, api) = single(KeyMode::Raw).await;
     let (mut pd, header) = (api.pd(), api.header());
 
     // The client sends two requests and closes its half of the stream. It gets two answers, and then the stream ends.
@@ -116,18 +116,32 @@ async fn streams_of_placement_answer_and_end() {
     assert_eq!(versions.iter().map(|(_, count)| *count).collect::<Vec<_>>(), [3, 2]);
     assert!(versions[0].0 < versions[1].0, "{versions:?}");
 
+    cluster.split_at(&["g", "m"]).await.expect("it is split");
+    let range = |start: &'static str, end: &'static str| pdpb::KeyRange {
+        start_key: start.into(),
+        end_key: end.into(),
+    };
+    let scan = pdpb::BatchScanRegionsRequest {
+        header,
+        ranges: vec![range("a", "b"), range("x", "")],
+        ..Default::default()
+    };
+    let found = pd.batch_scan_regions(scan).await.expect("answered").into_inner().regions;
+    let found = Vec::from_iter(found.into_iter().filter_map(|route| route.region));
+    assert_eq!(Vec::from_iter(found.iter().map(|region| region.start_key.clone())), ["", "m"]);
+
     let request = pdpb::QueryRegionRequest {
         header,
-        ids: vec![FIRST_REGION, 99],
+        ids: vec![FIRST_REGION, 999_999],
         keys: vec!["a".into(), "z".into()],
-        prev_keys: vec!["a".into()],
+        prev_keys: vec!["a".into(), "h".into()],
         ..Default::default()
     };
     let mut answers = pd.query_region(futures::stream::iter([request])).await.expect("opened").into_inner();
     let answer = answers.message().await.expect("answered").expect("one answer");
-    assert_eq!(answer.key_id_map, [FIRST_REGION, FIRST_REGION]);
-    assert_eq!(answer.prev_key_id_map, [0]);
-    assert_eq!(answer.regions_by_id.keys().copied().collect::<Vec<_>>(), [FIRST_REGION]);
+    assert_eq!(answer.key_id_map, [FIRST_REGION, found[1].id]);
+    assert_eq!(answer.prev_key_id_map, [0, FIRST_REGION]);
+    assert_eq!(BTreeSet::from_iter(answer.regions_by_id.into_keys()), [FIRST_REGION, found[1].id].into());
     assert!(answers.message().await.expect("it ends well").is_none());
 }
 
