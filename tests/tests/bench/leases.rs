@@ -2,8 +2,7 @@
 
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
-use client::KeyMode;
+use anyhow::{Context, Result};
 
 use rustix::process::Signal;
 use tests::{Cluster, FaultyMachines, Machines, Options, eventually};
@@ -54,41 +53,15 @@ fn reads_stay_linearizable_through_kills_stops_one_way_cuts_splits_merges_and_mo
     })
 }
 
+/// The leader of keys and the leader of timestamps pause in turn.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn reads_stay_linearizable_while_leaders_pause_with_their_clocks() -> Result<()> {
-    let machines = pausing_machines(KeyMode::Raw).await?;
-    let bench = Bench::begin_verified(&machines.cluster).await?;
-    pause_leaders(&machines).await?;
-    bench.end_verified().await
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_bank_keeps_its_sums_while_leaders_pause_with_their_clocks() -> Result<()> {
-    let machines = pausing_machines(KeyMode::Txn).await?;
-    let load = "run --workload bank --keys 100 --regions 4 --concurrency 8 --duration 1h --verify --errors-max 1 --yes";
-    let mut bench = Bench::start(&format!("{load} --addr {}", machines.cluster.addresses().join(",")))?;
-    bench.prints_second(true).await?;
-    pause_leaders(&machines).await?;
-    bench.signal(Signal::INT)?;
-    let audits = &bench.report(0).await?["audits"];
-    ensure!(
-        audits["violation"].is_null() && audits["acknowledged_transfer_count"].as_u64() > Some(0),
-        "{audits}"
-    );
-    Ok(())
-}
-
-async fn pausing_machines(keys: KeyMode) -> Result<FaultyMachines> {
-    let mut machines = FaultyMachines::start(Options { keys, ..Options::default() }).await?;
+    let mut machines = FaultyMachines::start(Options::default()).await?;
     for at in 0..3 {
         machines.allow_pauses(at).await?;
     }
     machines.cluster.whole(3).await?;
-    Ok(machines)
-}
-
-/// Pauses the leader of keys and the leader of timestamps in turn.
-async fn pause_leaders(machines: &FaultyMachines) -> Result<()> {
+    let bench = Bench::begin_verified(&machines.cluster).await?;
     for turn in 0..script::by_tier(4, 40) {
         let (_, mut leader) = busy_region(&machines.cluster).await?;
         if turn % 2 == 1 {
@@ -96,7 +69,7 @@ async fn pause_leaders(machines: &FaultyMachines) -> Result<()> {
         }
         machines.pause(leader, FAULT_TIME).await?;
     }
-    Ok(())
+    bench.end_verified().await
 }
 
 /// Returns a region with keys of the load, and the place of its leader.

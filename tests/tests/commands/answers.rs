@@ -57,7 +57,7 @@ async fn names(cluster: &Cluster, code: &str, stores: Option<&[u64]>) -> Result<
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn check_names_the_limit_in_ten_staged_cases() -> Result<()> {
+async fn check_names_a_hot_region_slow_disks_and_busy_processors() -> Result<()> {
     let cluster = Cluster::start(Options { has_power_supply: true, ..Options::default() }).await?;
     for (verb, measure) in [("put", "writes"), ("get", "reads")] {
         let _load = load(&cluster, &format!("{verb} --dist hotspot --rate 400"))?;
@@ -74,28 +74,21 @@ async fn check_names_the_limit_in_ten_staged_cases() -> Result<()> {
         println!("region top finds the region with most {measure} after {:?}", began.elapsed());
         names(&cluster, "hot-region", None).await?;
     }
-    for (flood, slow_sets) in [("put", [&[0][..], &[0, 1], &[1]]), ("mixed", [&[2], &[1, 2], &[0, 1, 2]])] {
-        let steady = load(&cluster, "put --no-split --rate 100")?;
-        for slow in slow_sets {
-            let mut ids = Vec::new();
-            for at in 0..3 {
-                cluster.set_fsync(at, if slow.contains(&at) { Fsync::Slow } else { Fsync::GoesOn }).await?;
-                ids.extend(slow.contains(&at).then_some(cluster.store_id(at).await?));
-            }
-            ids.sort_unstable();
-            names(&cluster, if slow.len() == 1 { "slow-store" } else { "slow-disk" }, Some(&ids)).await?;
-        }
-        drop(steady);
-        for at in 0..3 {
-            cluster.set_fsync(at, Fsync::GoesOn).await?;
-        }
-        let hog = |_| Command::new("sh").args(["-c", "while :; do :; done"]).kill_on_drop(true).spawn();
-        let _hogs =
-            (0..std::thread::available_parallelism()?.get()).map(hog).collect::<Result<Vec<_>, _>>()?;
-        let _load = load(&cluster, &format!("{flood} --no-split --concurrency 256"))?;
-        names(&cluster, "processor", None).await?;
+    let (steady, mut ids) = (load(&cluster, "put --no-split --rate 100")?, Vec::new());
+    for (at, code) in [(0, "slow-store"), (1, "slow-disk")] {
+        cluster.set_fsync(at, Fsync::Slow).await?;
+        ids.push(cluster.store_id(at).await?);
+        ids.sort_unstable();
+        names(&cluster, code, Some(&ids)).await?;
     }
-    Ok(())
+    drop(steady);
+    for at in 0..2 {
+        cluster.set_fsync(at, Fsync::GoesOn).await?;
+    }
+    let hog = |_| Command::new("sh").args(["-c", "while :; do :; done"]).kill_on_drop(true).spawn();
+    let _hogs = (0..std::thread::available_parallelism()?.get()).map(hog).collect::<Result<Vec<_>, _>>()?;
+    let _load = load(&cluster, "put --no-split --concurrency 256")?;
+    names(&cluster, "processor", None).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

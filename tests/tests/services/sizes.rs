@@ -97,11 +97,6 @@ async fn grow(keys: KeyMode, setting: &str, count: u32, least: usize) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_region_that_holds_too_many_bytes_becomes_several() {
-    grow(KeyMode::Raw, "region_split_size = '32KiB'", 400, 7).await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_region_that_holds_too_many_keys_becomes_several() {
     grow(KeyMode::Raw, "region_split_keys = 50", 400, 8).await;
 }

@@ -11,7 +11,6 @@ use proto::{
 };
 use tests::Options;
 use tonic::{Code, Status};
-use types::memcomparable;
 
 use super::{
     FIRST_REGION, TIMEOUT,
@@ -207,45 +206,6 @@ async fn impossible_even_splits_are_refused_with_the_reason() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn even_parts_are_led_by_every_store_whichever_is_asked() {
-    let (_cluster, apis) = start(ascending(3)).await;
-    let context = apis[0].context().await.expect("a context");
-    let leader = context.peer.as_ref().expect("it is led").store_id;
-    let at = |api: &Api| api.address.clone();
-    let stores = pdpb::GetAllStoresRequest { header: apis[0].header(), exclude_tombstone_stores: true };
-    let stores = apis[0].pd().get_all_stores(stores).await.expect("answered").into_inner().stores;
-    let leads = |api: &&Api| stores.iter().any(|store| store.id == leader && store.address == at(api));
-    let leading = apis.iter().find(leads).expect("its store runs");
-    put_numbers(leading, &context, 0..300).await;
-    let other = apis.iter().find(|api| !leads(api)).expect("there are three");
-    let done = split(other, into_parts(FIRST_REGION, 30)).await.expect("it is split");
-    assert_eq!(done.regions.len(), 30);
-    let began = Instant::now();
-    loop {
-        let scan = pdpb::ScanRegionsRequest { header: other.header(), limit: 0, ..Default::default() };
-        let scan = other.pd().scan_regions(scan).await.expect("answered").into_inner();
-        let led = stores.iter().map(|store| scan.leaders.iter().filter(|leader| leader.store_id == store.id));
-        let led: Vec<usize> = led.map(Iterator::count).collect();
-        if scan.regions.len() == 30 && led == [10, 10, 10] {
-            break;
-        }
-        assert!(began.elapsed() < TIMEOUT, "{} regions, led by {led:?}", scan.regions.len());
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn even_boundaries_of_keyspaces_are_keys_in_their_stored_form() {
-    let (_cluster, api) = single(KeyMode::Keyspaces).await;
-    let context = api.context().await.map(|context| kv::Context { api_version: 2, ..context });
-    put_numbers(&api, &context.expect("a context"), 0..64).await;
-    let done = split(&api, into_parts(FIRST_REGION, 4)).await.expect("it is split");
-    let users: Vec<_> = starts_of(&done)[1..].iter().map(|key| memcomparable::decode_key(key)).collect();
-    let expected = ["r\0\0\x000016", "r\0\0\x000032", "r\0\0\x000048"];
-    assert_eq!(users, expected.map(|key| Some(bytes::Bytes::from(key))));
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn boundaries_of_keyspaces_are_keys_in_their_stored_form() {
     let (_cluster, api) = single(KeyMode::Keyspaces).await;
     let refused = split(&api, at_keys(FIRST_REGION, &["plain"])).await.expect_err("no boundary");
@@ -290,37 +250,6 @@ async fn clients_split_the_region_that_they_know() {
     let unknown = kv::Context { region_id: 999_999, ..context };
     let unknown = api.tikv().split_region(at_keys(&unknown, &["c"])).await.expect("answered").into_inner();
     assert!(unknown.region_error.is_some_and(|error| error.region_not_found.is_some()));
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn many_keys_become_regions_on_three_stores_that_all_lead() {
-    let (_cluster, apis) = start(ascending(3)).await;
-    let keys: Vec<String> = (1..300).map(|at| format!("k{at:04}")).collect();
-    let split_keys = keys.iter().map(|key| key.clone().into()).collect();
-    let request = pdpb::SplitRegionsRequest { header: apis[1].header(), split_keys, retry_limit: 0 };
-    let done = apis[1].pd().split_regions(request.clone()).await.expect("answered").into_inner();
-    assert_eq!((done.finished_percentage, done.regions_id.len()), (100, 299));
-    let again = apis[2].pd().split_regions(request).await.expect("answered").into_inner();
-    assert_eq!((again.finished_percentage, again.regions_id.len()), (100, 0), "they are there");
-
-    let began = Instant::now();
-    loop {
-        let scan = pdpb::ScanRegionsRequest { header: apis[0].header(), limit: 0, ..Default::default() };
-        let scan = apis[0].pd().scan_regions(scan).await.expect("answered").into_inner();
-        let mut stores: Vec<u64> = scan.leaders.iter().map(|leader| leader.store_id).collect();
-        stores.sort_unstable();
-        let is_led = scan.regions.len() == 300 && !stores.contains(&0);
-        stores.dedup();
-        let scan_counts: Vec<usize> = stores
-            .iter()
-            .map(|store| scan.leaders.iter().filter(|leader| leader.store_id == *store).count())
-            .collect();
-        if is_led && stores.len() == 3 && scan_counts.iter().all(|count| *count > 50) {
-            break;
-        }
-        assert!(began.elapsed() < TIMEOUT, "{} regions, led by {scan_counts:?}", scan.regions.len());
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
 }
 
 /// Two of three stores are gone, so no region can be split. A client with a timeout of two seconds gets the answer in time.

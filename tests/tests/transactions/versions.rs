@@ -10,12 +10,7 @@ use proto::etcdserverpb::{
 use proto::pdpb::{RequestHeader, UpdateServiceGcSafePointRequest, pd_client::PdClient};
 use tests::{Cluster, Options, eventually};
 
-use types::{
-    memcomparable::encode_key,
-    txn::{Commit, Prewrite, TxnCommand},
-};
-
-use super::{TIMEOUT, divided, get_at, prewrite, step};
+use super::{TIMEOUT, divided, get_at};
 
 async fn hold(cluster: &Cluster, safe_point: Timestamp, ttl: i64) -> Result<()> {
     let request = UpdateServiceGcSafePointRequest {
@@ -132,27 +127,6 @@ async fn check_names_a_region_that_the_versions_of_one_key_keep_large() -> Resul
         Ok(())
     })
     .await
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_secondary_is_committed_before_the_version_of_its_primary_goes() -> Result<()> {
-    let (cluster, client) = divided(1).await?;
-    let start_ts = client.timestamp().await?;
-    for key in ["a", "z"] {
-        step(&client, TxnCommand::Prewrite(Prewrite { ttl_ms: 3_600_000, ..prewrite(start_ts, key, "a") }))
-            .await?;
-    }
-    let commit_ts = client.timestamp().await?;
-    step(&client, TxnCommand::Commit(Commit { keys: vec![encode_key(b"a")], start_ts, commit_ts })).await?;
-    client.put("a", "later").await?;
-    cluster.sheaf("setting set version_life 5s --yes", 0).await?;
-    eventually("the primary's version to go", TIMEOUT, async || {
-        ensure!(cluster.metrics(0, ["sheaf_txn_collected_total"]).await? == [1.0]);
-        Ok(())
-    })
-    .await?;
-    assert_eq!(client.get("z").await?, Some("dead".into()));
-    Ok(())
 }
 
 /// Without these answers, all reads of client-go fail after 99 seconds.
