@@ -65,7 +65,9 @@ fn set_by_settings(settings: &ClusterSettings, now: WallTime) {
 
 /// Counts the regions in danger by this store's own knowledge, because a scrape must not wait for a placement that is down.
 fn set_health(state: &State, running: &Running, regions: &[RegionStatus]) {
-    let (condition, records) = (running.store.condition(), state.book.records());
+    // The address book of a store that has always been alone is empty.
+    let own = state.record(running.ident.store_id, running.ident.incarnation, 0);
+    let (condition, records) = (running.store.condition(), [vec![own], state.book.records()].concat());
     let live =
         records.iter().filter(|it| it.state != StoreState::Removed && !condition.suspected.contains(&it.id));
     let conditions = Conditions {

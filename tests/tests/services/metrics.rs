@@ -98,4 +98,7 @@ async fn every_metric_is_well_formed_and_there_once() {
     assert_eq!(cluster.metrics(0, ["sheaf_build_info"]).await.expect("it is there"), [1.0]);
     assert_eq!(value("sheaf_server_requests_total{method=\"raw_put\"}"), 2.0, "one of them in a batch");
     assert_eq!(value("sheaf_server_requests_total{method=\"raw_get\"}"), 2.0);
+    for danger in ["without_majority", "with_few_copies"] {
+        assert_eq!(value(&format!("sheaf_store_regions_{danger}")), 0.0, "{danger}");
+    }
 }
