@@ -233,17 +233,6 @@ mod tests {
     }
 
     #[test]
-    fn released_metrics_keep_their_names_kinds_and_labels() {
-        let lines = ALL.iter().flat_map(|Metric { name, kind, labels, .. }| {
-            labels
-                .iter()
-                .map(move |label| format!("{name}: label {label}"))
-                .chain([format!("{name}: {kind:?}")])
-        });
-        script::assert_released("metrics", lines);
-    }
-
-    #[test]
     fn the_documentation_has_the_same_table() {
         let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/metrics.md");
         let wanted = document();

@@ -266,61 +266,6 @@ mod tests {
         Cli::command().debug_assert();
     }
 
-    /// Lists a command and those below it under each of their names, with every spelling of their flags, hidden ones too.
-    fn describe(above: &str, command: &clap::Command, lines: &mut Vec<String>) {
-        for name in command.get_all_aliases().chain([command.get_name()]) {
-            let path = format!("{above}{name}");
-            for argument in command.get_arguments() {
-                let longs =
-                    argument.get_long().into_iter().chain(argument.get_all_aliases().unwrap_or_default());
-                let shorts = argument
-                    .get_short()
-                    .into_iter()
-                    .chain(argument.get_all_short_aliases().unwrap_or_default());
-                let spellings = (longs.map(|long| format!("--{long}")))
-                    .chain(shorts.map(|short| format!("-{short}")))
-                    .chain(argument.get_index().map(|index| format!("<{index}>")))
-                    .chain(argument.get_env().map(|variable| format!("${}", variable.display())));
-                for spelling in spellings {
-                    lines.extend(traits_of(argument).iter().map(|it| format!("{path} {spelling}: {it}")));
-                }
-            }
-            command.get_subcommands().for_each(|below| describe(&format!("{path} "), below, lines));
-            lines.push(path);
-        }
-    }
-
-    /// Returns the kind of an argument's value, and each word that it takes.
-    fn traits_of(argument: &clap::Arg) -> Vec<String> {
-        if !argument.get_action().takes_values() {
-            return vec!["switch".to_owned()];
-        }
-        let words = argument.get_possible_values();
-        let words = words.iter().flat_map(clap::builder::PossibleValue::get_name_and_aliases);
-        let mut traits: Vec<_> = words.map(|word| format!("takes {word}")).collect();
-        let kind = format!("{:?}", argument.get_value_parser().type_id());
-        // An item of a list may be empty.
-        let kind =
-            kind.strip_prefix("core::option::Option<").map_or(&*kind, |item| item.trim_end_matches('>'));
-        // The name of one of our own types is no part of the interface.
-        let is_ours = ["ctl::", "bench::", "server::"].iter().any(|name| kind.starts_with(name));
-        let kind = if is_ours { "value" } else { kind.rsplit("::").next().unwrap_or(kind) };
-        // An argument that was required may become optional, and not the reverse.
-        traits.push(format!("required {kind}"));
-        traits.extend((!argument.is_required_set()).then(|| format!("optional {kind}")));
-        traits.extend(matches!(argument.get_action(), clap::ArgAction::Append).then(|| "repeats".to_owned()));
-        traits.extend(argument.get_value_delimiter().map(|delimiter| format!("splits at {delimiter}")));
-        traits
-    }
-
-    #[test]
-    fn released_commands_and_flags_stay() {
-        let (mut command, mut lines) = (Cli::command().disable_help_subcommand(true), Vec::new());
-        command.build();
-        describe("", &command, &mut lines);
-        script::assert_released("commands", lines);
-    }
-
     #[test]
     fn flags_are_configuration_keys() {
         let cli = Cli::try_parse_from([

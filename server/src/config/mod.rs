@@ -289,22 +289,6 @@ mod tests {
     }
 
     #[test]
-    fn released_keys_keep_their_variables_and_take_their_values() {
-        let variables = KEYS.iter().map(|key| format!("{}: ${}", key.name, key.environment()));
-        let samples = [
-            "true", "2", "64", "1000", "1000000", "100ms", "1s", "64MiB", "a:1", "a:1,b:2", "zone=a", "json",
-            "debug",
-        ];
-        let values = KEYS.iter().flat_map(|key| {
-            let is_taken = |text: &&str| {
-                (key.set)(&mut Settings::load(Vec::new(), None).expect("the defaults hold"), text).is_ok()
-            };
-            samples.into_iter().filter(is_taken).map(|text| format!("{}: takes {text}", key.name))
-        });
-        script::assert_released("configuration", variables.chain(values));
-    }
-
-    #[test]
     fn every_default_is_what_its_key_says() {
         let all: Vec<_> =
             KEYS.iter().map(|key| (key.name, key.default)).filter(|(_, text)| *text != "none").collect();

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::{assert_none, files, read, relative, root};
 
 /// Workspaces of their own, so that their dependencies do not reach the product.
-const APART: &[&str] = &["raft-fuzz", "raft_mixed", "released_client", "surreal_client"];
+const APART: &[&str] = &["raft-fuzz", "raft_mixed", "surreal_client"];
 
 /// Each crate with those of our crates that it may import: dependencies point inward. A crate may always have the
 /// crates above it as dev-dependencies.

@@ -1,106 +1,125 @@
-//! The promised names that only the sources show in full. The layout of rustfmt lets lines stand for declarations.
+//! The promise that a name which the last release's reference shows stays, or has a step in the changelog's upgrade table.
+//!
+//! `tests/released/reference.txt` has these names, because an archive of the sources has no older commit.
+//! `RELEASE_COMMIT=78068525 cargo tidy released` writes it from the pages of a commit.
 
-use script::assert_released;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    env, fs,
+    process::Command,
+};
 
-use crate::{files, read, relative, root, sources::sources};
+use crate::{assert_none, read, root};
 
-/// Returns the sources below some folders, without their tests.
-fn product(folders: &[&str]) -> Vec<String> {
-    let is_wanted = |name: &str| folders.iter().any(|it| name.starts_with(it)) && !name.contains("/tests");
-    let before_tests = |source: String| source.split("#[cfg(test)]\nmod tests").take(1).collect();
-    sources().filter(|(name, _)| is_wanted(name)).map(|(_, source)| before_tests(source)).collect()
-}
+const PAGES: [&str; 4] = ["commands", "configuration", "metrics", "settings"];
 
-fn words(text: &str) -> impl Iterator<Item = &str> {
-    text.split(|c: char| !c.is_alphanumeric() && c != '_').filter(|word| !word.is_empty())
-}
+/// The commands, exit codes, keys, metrics or settings of a page, each with its flags, values, variables, kind and labels.
+type Names = BTreeMap<String, BTreeSet<String>>;
 
-/// Returns the name that a line declares, or the type of an `impl`.
-fn name_in(line: &str) -> &str {
-    const KEYWORDS: &str = "pub crate super const async fn struct enum trait type mod static impl";
-    let line = line.strip_prefix("impl<").and_then(|rest| rest.split_once("> ")).map_or(line, |it| it.1);
-    words(line).find(|word| !words(KEYWORDS).any(|it| it == *word)).unwrap_or_default()
-}
-
-/// Returns each line that begins an item or a member of one, behind the first line of the item.
-fn declarations(source: &str) -> impl Iterator<Item = (&str, &str)> {
-    let mut item = "";
-    source.lines().filter_map(move |line| {
-        if line.starts_with(char::is_alphabetic) {
-            item = line;
-        }
-        let line = line.strip_prefix("    ").unwrap_or(line);
-        line.starts_with(char::is_alphabetic).then_some((item, line))
-    })
-}
-
-/// The lint `unreachable_pub` makes sure that other crates can reach each `pub`.
 #[test]
-fn the_crates_client_and_raft_keep_their_names() {
-    for name in ["client", "raft"] {
-        let mut lines = Vec::new();
-        for source in product(&[&format!("components/{name}/src")]) {
-            for list in source.split("\npub use ").skip(1).filter_map(|rest| rest.split(';').next()) {
-                let names = list.split(',').filter_map(|path| words(path).last());
-                lines.extend(names.map(str::to_owned));
-            }
-            for (item, line) in declarations(&source).filter(|(item, _)| !item.starts_with("pub use ")) {
-                let is_public = line.starts_with("pub ")
-                    || item.starts_with("pub enum ")
-                    || item.starts_with("pub trait ");
-                let owner = if item == line { String::new() } else { format!("{}::", name_in(item)) };
-                lines.extend(is_public.then(|| owner + name_in(line)));
-            }
-        }
-        assert_released(&format!("api-{name}"), lines);
+fn each_released_name_stays_or_has_an_upgrade_step() {
+    let list = root().join("tests/released/reference.txt");
+    if let Ok(commit) = env::var("RELEASE_COMMIT") {
+        fs::write(&list, list_of(&commit)).expect("the list is writable");
     }
+    let page_of = |page| read(&root().join(format!("docs/reference/{page}.md")));
+    let present = BTreeMap::from(PAGES.map(|page| (page, names_in(page, &page_of(page)))));
+    let changelog = read(&root().join("CHANGELOG.md"));
+    let steps = upgrade_steps(&changelog);
+
+    let mut gone = Vec::new();
+    for line in read(&list).lines() {
+        let [page, name, parts] = Vec::from_iter(line.split('|'))[..] else { panic!("no name: {line}") };
+        let Some(kept) = present[page].get(name) else {
+            gone.extend((!steps.contains(name)).then(|| format!("{page}.md: `{name}`")));
+            continue;
+        };
+        for part in parts.split_terminator(',').filter(|part| !kept.contains(*part)) {
+            let whole = format!("{name} {part}");
+            let has_step = steps.contains(part) || steps.contains(&*whole);
+            gone.extend((!has_step).then(|| format!("{page}.md: `{whole}`")));
+        }
+    }
+    assert_none("released names that are gone, and not in the first column of \"How to upgrade\"", &gone);
 }
 
-/// A running cluster shows only some fields. `tests/tests/released.rs` checks the paths and types of those.
-#[test]
-fn json_keeps_its_schemas_and_the_names_of_its_fields() {
+/// Returns a line `page|name|part,part` for each name in the pages of a commit.
+fn list_of(commit: &str) -> String {
     let mut lines = Vec::new();
-    for source in product(&["components/ctl/src", "components/backup/src", "bench/src", "server/src"]) {
-        let parts: Vec<_> = source.split('"').collect();
-        for (text, after) in parts.iter().zip(&parts[1..]) {
-            if text.starts_with("sheaf.") && text.contains("/v") {
-                lines.push(format!("schema {text}"));
-            } else if words(text).eq([*text]) && (after.starts_with(": ") || after.starts_with("] = ")) {
-                lines.push(format!("field {text}"));
-            }
-        }
-        let derived = source.split("\n#[derive(").skip(1).filter_map(|rest| rest.split_once('\n'));
-        for (_, rest) in derived.filter(|(traits, _)| traits.contains("Serialize")) {
-            let members = declarations(rest).skip(1).take_while(|(item, line)| item != line);
-            let fields = members.filter(|(item, _)| item.contains("struct "));
-            lines.extend(fields.map(|(_, line)| format!("field {}", name_in(line))));
+    for page in PAGES {
+        let file = format!("{commit}:docs/reference/{page}.md");
+        let shown = Command::new("git").current_dir(root()).args(["show", &file]).output().expect("git runs");
+        assert!(shown.status.success(), "{}", String::from_utf8_lossy(&shown.stderr));
+        for (name, parts) in names_in(page, str::from_utf8(&shown.stdout).expect("a page is text")) {
+            lines.push(format!("{page}|{name}|{}\n", Vec::from_iter(parts).join(",")));
         }
     }
-    assert_released("json-names", lines);
+    lines.concat()
 }
 
-/// Tests generate the two pages from the code.
-#[test]
-fn settings_exit_codes_paths_and_packages_keep_their_names() {
-    let behind = |text: &str, start: &str, end: char| -> Vec<String> {
-        text.split(start).skip(1).filter_map(|rest| rest.split(end).next()).map(str::to_owned).collect()
-    };
-    let page = |name: &str| read(&root().join("docs/reference").join(name));
-    let mut codes = behind(&page("commands.md"), "\n| ", ' ');
-    codes.retain(|cell| cell.parse::<u8>().is_ok());
-    let manifests =
-        files(&["Cargo.toml"]).into_iter().filter(|path| !relative(path).starts_with("tests/released"));
-    let kinds = [
-        ("setting", behind(&page("settings.md"), "\n| `", '`')),
-        ("exit code", codes),
-        ("path", behind(&product(&["server/src"]).concat(), ".route(\"", '"')),
-        (
-            "package",
-            behind(&manifests.map(|path| read(&path)).collect::<String>(), "[package]\nname = \"", '"'),
-        ),
-    ];
-    assert_released(
-        "names",
-        kinds.iter().flat_map(|(kind, names)| names.iter().map(move |it| format!("{kind} {it}"))),
-    );
+/// Returns the names in the first column of the newest upgrade table. The second column has their successors.
+fn upgrade_steps(changelog: &str) -> BTreeSet<&str> {
+    let (_, below) = changelog.split_once("## How to upgrade\n").expect("the changelog has the heading");
+    let rows = below.lines().take_while(|line| !line.starts_with("##")).filter_map(|line| cells(line).next());
+    rows.flat_map(quoted).map(|name| name.trim_start_matches("sheaf ")).collect()
+}
+
+fn names_in(page: &str, text: &str) -> Names {
+    let mut names = commands_in(text);
+    for line in text.lines() {
+        let (name, parts) = match (page, &Vec::from_iter(cells(line))[..]) {
+            ("commands", [code, _]) if code.parse::<u8>().is_ok() => (*code, Vec::new()),
+            (_, [name, ..]) if !name.starts_with('`') => continue,
+            ("configuration", [key, .., variable]) => (*key, quoted(variable).collect()),
+            ("metrics", [metric, kind, labels, _]) => {
+                (*metric, labels.split_terminator(',').map(str::trim).chain([*kind]).collect())
+            }
+            ("settings", [setting, ..]) => (*setting, Vec::new()),
+            _ => continue,
+        };
+        names.insert(name.trim_matches('`').to_owned(), parts.into_iter().map(str::to_owned).collect());
+    }
+    names
+}
+
+/// Returns each command with all that it takes, wherever the page describes that.
+fn commands_in(text: &str) -> Names {
+    let (mut commands, mut takers) = (Names::new(), Vec::new());
+    for line in text.lines().map(str::trim_start) {
+        if let Some(usage) = line.strip_prefix("- **`sheaf ") {
+            takers = Vec::from_iter(usage.split(['<', '[', '`']).next().map(|it| it.trim_end().to_owned()));
+            commands.extend(takers.iter().map(|command| (command.clone(), BTreeSet::new())));
+        } else if line.starts_with("Of `") {
+            // A noun stands for all its commands.
+            let is_named =
+                |it: &&String| quoted(line).any(|name| format!("{it} ").starts_with(&format!("{name} ")));
+            takers = commands.keys().filter(is_named).cloned().collect();
+        } else if line.starts_with("- `") {
+            for taker in &takers {
+                commands.entry(taker.clone()).or_default().extend(spellings_in(line));
+            }
+        }
+    }
+    commands
+}
+
+/// Returns the flags in the line of an argument, its values behind the long flag, and its variable.
+fn spellings_in(line: &str) -> Vec<String> {
+    let head = line.split_inclusive("`:").take(1).flat_map(quoted);
+    let flags = Vec::from_iter(head.filter_map(|it| it.split(' ').next()).filter(|it| it.starts_with('-')));
+    let behind =
+        |label| line.split(label).skip(1).filter_map(|it| it.split_inclusive("`.").next()).flat_map(quoted);
+    let values = behind(" Values: ")
+        .map(|value| flags.last().map_or_else(|| value.to_owned(), |flag| format!("{flag} {value}")));
+    flags.iter().copied().chain(behind(" Variable: ")).map(str::to_owned).chain(values).collect()
+}
+
+/// Returns the cells of a row of a table, and none for any other line.
+fn cells(line: &str) -> impl Iterator<Item = &str> {
+    line.strip_prefix('|').into_iter().flat_map(|row| row.split_terminator('|')).map(str::trim)
+}
+
+/// Returns the texts in backticks.
+fn quoted(text: &str) -> impl Iterator<Item = &str> {
+    text.split('`').skip(1).step_by(2)
 }
