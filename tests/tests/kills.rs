@@ -63,7 +63,7 @@ async fn every_store_answers_reads_of_sessions() -> Result<()> {
 
     let endpoints = cluster.addresses().join(",");
     let load = ["--keys", "1k", "--warmup", "1s", "--duration", "2s", "--quiet", "--output", "json"];
-    let arguments = ["bench", "get", "--endpoints", &endpoints, "--replicas", "any", "--allow-debug"];
+    let arguments = ["bench", "get", "--addr", &endpoints, "--replicas", "any", "--allow-debug"];
     let output = Cluster::run(&[&arguments[..], &load[..]].concat())?;
     let report: serde_json::Value = serde_json::from_slice(&output.stdout)?;
     let count = |address: &String| report["servers"]["stores"][address]["session_reads"].as_f64();

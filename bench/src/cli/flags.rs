@@ -129,7 +129,7 @@ pub(super) struct Sweeping {
 #[derive(Clone, Debug, clap::Args)]
 pub(super) struct Options {
     /// Stores of the cluster that gets the load. [default: those of SHEAF_CLUSTER]
-    #[arg(long = "addr", alias = "endpoints", value_name = "HOST:PORT,…", value_delimiter = ',')]
+    #[arg(long = "addr", value_name = "HOST:PORT,…", value_delimiter = ',')]
     pub(super) endpoints: Vec<String>,
     /// The kind of the cluster.
     #[arg(long, value_enum, ignore_case = true, default_value_t = System::Sheaf)]
@@ -290,7 +290,6 @@ pub(super) struct Options {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(super) enum Output {
-    #[value(alias = "table")]
     Text,
     Json,
 }

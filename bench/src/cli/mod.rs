@@ -83,7 +83,7 @@ mod tests {
 
     #[test]
     fn options_shape_the_load() {
-        let args = parse("bench put --endpoints a:1,b:2 --rate 20k --duration 30s --warmup 2s").unwrap();
+        let args = parse("bench put --addr a:1,b:2 --rate 20k --duration 30s --warmup 2s").unwrap();
         let Verb::Put(options) = args.load else { panic!("another verb") };
         assert_eq!(options.endpoints, ["a:1", "b:2"]);
         let load = options.plan(Mix::plain(0.0), None).unwrap().load;
@@ -113,22 +113,22 @@ mod tests {
             let mix = Mix::plain(if line.contains("get") { 1.0 } else { 0.0 });
             options.plan(mix, None).unwrap().remains(options.system).unwrap_or_default()
         };
-        assert!(remains("bench put --endpoints a:1 --keys 10").contains("10 keys below \"bench/\""));
-        assert!(remains("bench get --endpoints a:1 --regions 12").ends_with(", and 12 regions"));
-        assert_eq!(remains("bench get --endpoints a:1 --no-preload"), "");
-        assert!(remains("bench put --endpoints a:1 --prefix it's/").contains(r"clean --prefix='it'\''s/'"));
-        assert!(!remains("bench put --endpoints a:1 --prefix=").contains("clean"));
+        assert!(remains("bench put --addr a:1 --keys 10").contains("10 keys below \"bench/\""));
+        assert!(remains("bench get --addr a:1 --regions 12").ends_with(", and 12 regions"));
+        assert_eq!(remains("bench get --addr a:1 --no-preload"), "");
+        assert!(remains("bench put --addr a:1 --prefix it's/").contains(r"clean --prefix='it'\''s/'"));
+        assert!(!remains("bench put --addr a:1 --prefix=").contains("clean"));
     }
 
     #[test]
     fn contradictions_are_refused() {
         for line in [
             "bench clean --prefix=",
-            "bench put --spawn 3 --endpoints a:1",
+            "bench put --spawn 3 --addr a:1",
             "bench put --spawn 3 --rate 1k --concurrency 5",
             "bench put --spawn 3 --ops 5 --duration 1s",
             "bench put --spawn 0",
-            "bench put --spawn-dir /tmp --endpoints a:1",
+            "bench put --spawn-dir /tmp --addr a:1",
             "bench put --spawn 3 --dist zipf",
         ] {
             assert!(parse(line).is_err(), "{line}");
@@ -161,7 +161,7 @@ mod tests {
 
     #[test]
     fn a_debug_build_measures_nothing_unasked() {
-        let args = parse("bench put --endpoints 127.0.0.1:1").unwrap();
+        let args = parse("bench put --addr 127.0.0.1:1").unwrap();
         if cfg!(debug_assertions) {
             assert!(run(args, None).unwrap_err().to_string().contains("debug build"));
         }

@@ -69,22 +69,16 @@ impl Mix {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Named {
     /// Half gets, half puts.
-    #[value(alias = "ycsb-a")]
     A,
     /// 95 % gets.
-    #[value(alias = "ycsb-b")]
     B,
     /// Only gets.
-    #[value(alias = "ycsb-c")]
     C,
     /// 95 % gets, mostly of the newest keys.
-    #[value(alias = "ycsb-d")]
     D,
     /// 95 % scans.
-    #[value(alias = "ycsb-e")]
     E,
     /// Half gets, half a get followed by a put.
-    #[value(alias = "ycsb-f")]
     F,
     /// Only puts.
     Put,

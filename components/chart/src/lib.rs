@@ -233,6 +233,3 @@ impl Ranged for Span {
         self.range.clone()
     }
 }
-
-#[deprecated = "use `Annotation`"]
-pub type Mark = Annotation;

@@ -1,5 +1,5 @@
 //! A cluster of one process without a disk, to measure the cost of the client and the load generator alone: `cargo run
-//! --release -p client --features grpc --example echo_server -- 20160`, then `sheaf bench put --endpoints
+//! --release -p client --features grpc --example echo_server -- 20160`, then `sheaf bench put --addr
 //! 127.0.0.1:20160`.
 
 #![allow(clippy::unwrap_used, reason = "a measuring aid")]

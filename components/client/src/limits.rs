@@ -36,8 +36,6 @@ pub(crate) const LEADER_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 pub const CHECKSUM_TIMEOUT_FACTOR: u32 = 10;
 /// The time after which a request ends, wherever it waits.
 pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
-/// The released name of [`REQUEST_TIMEOUT`].
-pub const OPERATION_TIMEOUT: Duration = REQUEST_TIMEOUT;
 
 /// The most key ranges whose states a session remembers, about 2 MiB. Beyond them it forgets all, and asks leaders.
 pub const SEEN_RANGES_MAX: usize = 16_384;

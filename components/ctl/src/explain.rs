@@ -302,17 +302,9 @@ fn list() -> Answer {
     .foot(["For one of them: sheaf explain WORD"])
 }
 
-/// The words that messages use for a problem, each with the problem's code.
-pub(crate) const ALIASES: [(&str, &str); 2] = [("few-replicas", "few-copies"), ("corrupt", "damaged")];
-
-/// Returns the code for which an alias stands, and any other word as it is.
-pub(crate) fn code_of(word: &str) -> &str {
-    ALIASES.into_iter().find(|(alias, _)| *alias == word).map_or(word, |(_, code)| code)
-}
-
 pub(crate) fn explain(word: &str) -> Result<Answer> {
     let wanted = word.to_lowercase().replace(['_', ' '], "-");
-    let is_it = |entry: &&Entry| entry.word.replace('_', "-") == code_of(&wanted);
+    let is_it = |entry: &&Entry| entry.word.replace('_', "-") == wanted;
     let entry = ENTRIES.iter().find(is_it).ok_or_else(|| {
         Failure::new(Code::NotFound, format!("there is no explanation of {word:?}"))
             .hint("`sheaf explain` lists the words")

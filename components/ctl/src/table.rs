@@ -4,9 +4,6 @@ use std::{fmt, time::Duration};
 
 use crate::{Code, Failure, Result, moment::Moment, units};
 
-/// Released names that `--columns` and `--sort` take, each with its column.
-const COLUMN_ALIASES: [(&str, &str); 2] = [("copies", "replicas"), ("copy-on", "replica-on")];
-
 /// Rows below a header, with columns as wide as their widest cell.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Table {
@@ -88,11 +85,7 @@ impl Table {
         let names: Vec<_> =
             self.columns.iter().map(|column| column.name().to_lowercase().replace(' ', "-")).collect();
         let wanted = name.to_lowercase();
-        let wanted = COLUMN_ALIASES
-            .iter()
-            .find(|(alias, _)| *alias == wanted)
-            .map_or(wanted.as_str(), |(_, column)| *column);
-        names.iter().position(|known| known == wanted).ok_or_else(|| {
+        names.iter().position(|known| *known == wanted).ok_or_else(|| {
             Failure::new(Code::Usage, format!("there is no column {name}"))
                 .hint(format!("the columns are: {}", names.join(", ")))
         })
@@ -230,14 +223,6 @@ mod tests {
             table().shaped(&bare, true).expect("no choice"),
             "9     900 B  -  0.1\n10  7.5 MiB  -  0.1"
         );
-    }
-
-    #[test]
-    fn columns_about_replicas_have_two_names() {
-        let table =
-            Table::new([Column::Left("REPLICAS"), Column::Left("REPLICA ON")], [[Cell::id(3), Cell::id(1)]]);
-        let places = ["replicas", "COPIES", "replica-on", "copy-on"].map(|name| table.find(name).ok());
-        assert_eq!(places, [0, 0, 1, 1].map(Some));
     }
 
     #[test]

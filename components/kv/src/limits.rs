@@ -77,9 +77,6 @@ pub const COLLECT_BYTES_MAX: usize = 256 << 10;
 /// The work for the locks, or the archived deletions, among one slice of a scan's versions, in the bytes of a [`crate::read::Budget`].
 pub const LOCK_SLICE_BYTES: usize = 256 << 10;
 
-#[deprecated = "use `COLLECT_RECORDS_MAX`"]
-pub const COLLECT_MARKS_MAX: usize = COLLECT_RECORDS_MAX;
-
 /// A count of a region reads every large value up to these bytes, then every second one for as many bytes, and so on ...
 pub(crate) const SAMPLE_STEP_BYTES: u64 = 1 << 20;
 

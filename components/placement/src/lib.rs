@@ -52,9 +52,3 @@ pub use crate::core::{
     },
     scattering::Scattering,
 };
-
-#[deprecated = "use `Bootstrapping`"]
-pub type Founding = Bootstrapping;
-
-/// A deprecated name of [`PlacementRequest`].
-pub use PlacementRequest as Ask;

@@ -90,12 +90,6 @@ impl<'a> Changer<'a> {
         goal.iter().find(both).map(|peer| peer.id)
     }
 
-    #[deprecated = "use `transferee`"]
-    #[must_use]
-    pub fn heir(&self, goal: &[Peer], leader: PeerId) -> Option<PeerId> {
-        self.transferee(goal, leader)
-    }
-
     /// Checks that `next` may follow the present configuration, which must not be joint: only its leader leaves or
     /// undoes a joint one.
     pub fn check(&self, next: &ConfigurationChange) -> Result<()> {

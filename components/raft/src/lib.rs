@@ -63,8 +63,6 @@ pub use message::{Echo, Message, MessageBody, SnapshotMeta};
 use options::OwnOptions;
 pub use options::{Behaviour, InitialState, Options};
 pub use ready::{ReadState, Ready, RoleChange};
-pub use status::{Fortification, Lease, PeerStatus, Replication, Role, SnapshotOutcome, Status};
-
-/// Another name of [`Echo`].
-#[deprecated = "use `Echo`"]
-pub type Stamp = Echo;
+pub use status::{
+    Fortification, Lease, PeerStatus, Replication, Role, SnapshotOutcome, Status,
+};

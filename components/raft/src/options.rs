@@ -65,11 +65,6 @@ impl Options {
     pub fn new(id: PeerId, seed: u64) -> Options {
         Options { id, seed, priority: 0, behaviour: Arc::default() }
     }
-
-    /// Returns the behaviour for a change. Other groups that share it keep theirs.
-    pub fn behaviour_mut(&mut self) -> &mut Behaviour {
-        Arc::make_mut(&mut self.behaviour)
-    }
 }
 
 impl Default for Behaviour {

@@ -24,7 +24,7 @@ struct Arguments {
     #[arg(long, value_name = "S", default_value_t = Goal::default().time.as_secs())]
     virtual_seconds: u64,
     /// Let faults go on until N requests of clients have ended.
-    #[arg(long, alias = "operations", value_name = "N", default_value_t = Goal::default().requests)]
+    #[arg(long, value_name = "N", default_value_t = Goal::default().requests)]
     requests: u64,
     /// Let faults go on until N of them have happened.
     #[arg(long, value_name = "N", default_value_t = Goal::default().faults)]

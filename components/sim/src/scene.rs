@@ -82,16 +82,6 @@ impl Scene {
         Ok(self.answer.take())
     }
 
-    #[deprecated = "use `call`"]
-    pub fn ask(
-        &mut self,
-        host: HostId,
-        body: CallBody,
-        timeout: Duration,
-    ) -> Result<Option<AnswerBody>, Violation> {
-        self.call(host, body, timeout)
-    }
-
     /// Runs until a condition holds, and then returns `true`, or until a moment. Fails if an invariant is broken.
     pub fn advance(&mut self, end: Moment, is_reached: impl Fn(&Scene) -> bool) -> Result<bool, Violation> {
         let mut next_look = self.step_count;

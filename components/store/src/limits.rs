@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 /// Bytes of one joined entry. Requests are joined up to here; a single larger one goes alone, up to
-/// [`kv::command::SIZE_BYTES_MAX`]. Large enough that encoding and fsync amortise, small enough that a follower's
+/// [`types::size::COMMAND_BYTES_MAX`]. Large enough that encoding and fsync amortise, small enough that a follower's
 /// acknowledgement is never far away.
 pub(crate) const ENTRY_JOINED_BYTES_MAX: usize = 512 << 10;
 

@@ -5,7 +5,7 @@
 
 use std::{
     collections::{BTreeMap, HashMap, VecDeque},
-    sync::{Arc, OnceLock},
+    sync::Arc,
 };
 
 use actor::give_back;
@@ -41,8 +41,6 @@ pub struct LoadMeter {
 #[derive(Default)]
 pub(crate) struct Loads {
     meters: Mutex<Vec<HashMap<RegionId, RegionLoad, FixedState>>>,
-    /// The place of [`LoadMeter::shared`] among them.
-    shared_at: OnceLock<usize>,
     /// The last sampled keys of each region.
     samples: Mutex<BTreeMap<RegionId, VecDeque<Bytes>>>,
 }
@@ -68,11 +66,6 @@ impl LoadMeter {
         let mut meters = loads.meters.lock();
         meters.push(HashMap::default());
         LoadMeter { loads: Arc::clone(loads), at: meters.len() - 1 }
-    }
-
-    /// Returns the meter of the callers that keep none.
-    pub(crate) fn shared(loads: &Arc<Loads>) -> LoadMeter {
-        LoadMeter { loads: Arc::clone(loads), at: *loads.shared_at.get_or_init(|| LoadMeter::new(loads).at) }
     }
 
     /// Returns the load since the last call, of the regions that had any.

@@ -66,7 +66,7 @@ pub struct PeerIdentity {
     pub role: PeerRole,
 }
 
-/// The name of [`PeerIdentity`] in the released API of `client`.
+/// The name of [`PeerIdentity`] in `raft`, which has no other type for a peer.
 pub type Peer = PeerIdentity;
 
 /// The descriptor of a region: its range, its epoch and its peers.

@@ -34,9 +34,6 @@ pub enum Error {
     /// The number of TTLs is neither zero, nor one for all pairs, nor one for each pair.
     #[error("{ttl_count} TTLs for {pair_count} pairs: send none, one for all, or one for each")]
     TtlCount { ttl_count: usize, pair_count: usize },
-    /// A released name. No conversion returns it.
-    #[error("a key must not be empty")]
-    EmptyKey,
     /// The answer is of another kind than the response needs. This is a defect of the caller.
     #[error("the answer does not fit {response}")]
     OtherAnswer { response: &'static str },

@@ -32,7 +32,7 @@ pub(crate) fn capacity(cluster: &Cluster, regions: usize) -> Result<f64> {
 
 fn command(cluster: &Cluster, regions: usize) -> Result<Command> {
     let mut command = Verb::command()?.into_std();
-    command.args(["bench", "put", "--quiet", "--endpoints", &cluster.addresses().join(",")]);
+    command.args(["bench", "put", "--quiet", "--addr", &cluster.addresses().join(",")]);
     // The regions stay as they are, although some may have been split further.
     command.args(["--regions", &regions.to_string(), "--no-split", "--prefix="]);
     Ok(command)

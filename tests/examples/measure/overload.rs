@@ -59,7 +59,7 @@ pub(crate) struct Options {
     #[arg(long, default_value_t = 5)]
     seconds: u64,
     /// Milliseconds after which an answer is late.
-    #[arg(long, alias = "patience-ms", default_value_t = 2_000)]
+    #[arg(long, default_value_t = 2_000)]
     timeout_ms: u64,
     /// Send gets instead of puts.
     #[arg(long)]

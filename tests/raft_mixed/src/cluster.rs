@@ -170,11 +170,6 @@ impl Cluster {
         is_done
     }
 
-    #[deprecated = "use `call_leader`"]
-    pub fn ask(&mut self, what: impl FnOnce(&mut dyn Member, Instant) -> bool) -> bool {
-        self.call_leader(what)
-    }
-
     /// Runs until a condition holds. Panics if that takes too long.
     pub fn run_until(&mut self, what: &str, is_so: impl Fn(&Cluster) -> bool) {
         assert!(self.run_until_within(20_000, is_so), "{what}: not within 20,000 events");

@@ -63,7 +63,7 @@ async fn the_map_shows_dead_stores_and_bad_questions_are_refused() -> Result<()>
     let draws = async |cluster: &Cluster, flags: &str, wanted: [&str; 3]| {
         eventually("the map", END_TIMEOUT, async || {
             let map =
-                cluster.sheaf(&format!("region map {flags} --no-header --columns copies"), 0).await?.output;
+                cluster.sheaf(&format!("region map {flags} --no-header --columns replicas"), 0).await?.output;
             ensure!(map.split_whitespace().eq(wanted), "{map}");
             Ok(())
         })

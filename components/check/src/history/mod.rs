@@ -166,11 +166,6 @@ impl History {
         TimePoint(self.next_place(), now)
     }
 
-    #[deprecated = "use `time_point`"]
-    pub fn mark(&mut self, now: Instant) -> TimePoint {
-        self.time_point(now)
-    }
-
     /// Records a get that has taken effect between two earlier moments, and whose answer has become known later. Gets of several
     /// keys between two adjacent moments claim to show one instant.
     pub fn record_get(
@@ -246,6 +241,3 @@ impl History {
 
 #[cfg(test)]
 mod tests;
-
-#[deprecated = "use `TimePoint`"]
-pub type Mark = TimePoint;

@@ -11,19 +11,11 @@ use super::{Position, Sessions};
 pub struct Route {
     pub region: Arc<Region>,
     pub leader: Option<PeerIdentity>,
-    /// The [generation](Route::generation), under its released name.
-    pub stamp: u64,
+    /// A number that rises with every change of any route. After an error a call compares the generation of its route, so
+    /// that the error of an old route does not affect the newer one.
+    pub generation: u64,
     /// True if placement must be asked before the next call, because the leader is in doubt.
     pub is_stale: bool,
-}
-
-impl Route {
-    /// Returns a number that rises with every change of any route. After an error a call compares the generation of its
-    /// route, so that the error of an old route does not affect the newer one.
-    #[must_use]
-    pub fn generation(&self) -> u64 {
-        self.stamp
-    }
 }
 
 /// The routes and the sessions, which all requests of a client share.
@@ -58,16 +50,10 @@ impl RegionCache {
         self.last_generation
     }
 
-    /// Returns [`RegionCache::last_generation`]. This is its released name.
-    #[must_use]
-    pub fn last_stamp(&self) -> u64 {
-        self.last_generation()
-    }
-
     /// Returns whether the route at a position is newer than the change with this generation, so that no lookup is needed.
     #[must_use]
     pub fn is_newer(&self, position: &Position, generation: u64) -> bool {
-        self.find(position).is_some_and(|route| route.generation() > generation && !route.is_stale)
+        self.find(position).is_some_and(|route| route.generation > generation && !route.is_stale)
     }
 
     /// Stores a region, and its leader if it is known. Returns false, and stores nothing, if a newer descriptor is
@@ -87,7 +73,7 @@ impl RegionCache {
         }
         let leader = leader.filter(|leader| region.find_peer(leader.id).is_some());
         let generation = self.next_generation();
-        self.routes.insert(Route { region: Arc::new(region), leader, stamp: generation, is_stale: false });
+        self.routes.insert(Route { region: Arc::new(region), leader, generation, is_stale: false });
         true
     }
 
@@ -104,13 +90,13 @@ impl RegionCache {
         let Some(leader) = route.region.find_peer(leader.id) else { return false };
         let region = Arc::clone(&route.region);
         let generation = self.next_generation();
-        self.routes.insert(Route { region, leader: Some(leader), stamp: generation, is_stale: false });
+        self.routes.insert(Route { region, leader: Some(leader), generation, is_stale: false });
         true
     }
 
     /// Marks a route as doubtful, if it still has this generation. Placement is then asked before the next use.
     pub fn doubt(&mut self, id: RegionId, generation: u64) {
-        if let Some(route) = self.routes.find_by_id(id).filter(|route| route.generation() == generation) {
+        if let Some(route) = self.routes.find_by_id(id).filter(|route| route.generation == generation) {
             let doubted = Route { is_stale: true, ..Route::clone(route) };
             self.routes.insert(doubted);
         }
@@ -118,7 +104,7 @@ impl RegionCache {
 
     /// Forgets a region, if its route still has this generation.
     pub fn forget(&mut self, id: RegionId, generation: u64) {
-        if self.routes.find_by_id(id).is_some_and(|route| route.generation() == generation) {
+        if self.routes.find_by_id(id).is_some_and(|route| route.generation == generation) {
             self.routes.remove(id);
         }
     }
@@ -171,13 +157,13 @@ mod tests {
         let at = |key: &'static str| Position::At(Bytes::from(key));
         let route = cache.find(&at("z")).unwrap();
         assert_eq!(route.leader, Some(right.peers[1]));
-        let generation = route.generation();
+        let generation = route.generation;
         cache.doubt(RegionId(3), generation);
         assert!(cache.fill(right.clone(), leader(&right, 1)));
         assert!(cache.is_newer(&at("z"), generation));
         // This region covers two others, of which only one is doubtful.
         let whole = Region { epoch: types::Epoch { version: 9, ..Epoch::FIRST }, ..region(4, "", "") };
-        let generation = cache.find(&at("a")).unwrap().generation();
+        let generation = cache.find(&at("a")).unwrap().generation;
         cache.doubt(RegionId(2), generation);
         assert!(!cache.fill(whole, None));
     }

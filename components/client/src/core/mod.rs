@@ -29,6 +29,3 @@ pub use retry::RetryPolicy;
 pub use session::Sessions;
 pub use types::{Command, Instant, Query, ReplicaRead, SessionStamp, Token};
 pub use work::{Body, Position, Work};
-
-/// The released name of [`Request`].
-pub type Operation = Request;

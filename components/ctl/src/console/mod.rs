@@ -73,11 +73,6 @@ impl Question {
         })
     }
 
-    #[deprecated = "use `fetch`"]
-    pub fn ask(&self, address: &str, credentials: &Credentials) -> Result<String> {
-        self.fetch(address, credentials)
-    }
-
     async fn answer(&self, context: &Context) -> Result<Value> {
         let since = Since { span: Since::parse(self.since.as_deref().unwrap_or("5min")).map_err(usage)? };
         let since_flag = format!("--since {}", units::exactly(since.span));

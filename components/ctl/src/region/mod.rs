@@ -17,7 +17,6 @@ use self::pins::Pinning;
 use crate::{
     Code, Result,
     change::Changing,
-    explain::{ALIASES, code_of},
     key_format::{KeyFormat, RangeArgs},
     keyspace_args::KeyspaceArgs,
     output::{Format, Reading},
@@ -308,25 +307,13 @@ pub(crate) async fn run(verb: Verb) -> Result<Code> {
 }
 
 fn problem_parser() -> impl TypedValueParser<Value = ProblemWord> {
-    let values = PROBLEMS.map(|(word, help)| {
-        let aliases = ALIASES.into_iter().filter(|(_, code)| *code == word).map(|(alias, _)| alias);
-        PossibleValue::new(word).help(help).aliases(aliases)
-    });
-    PossibleValuesParser::new(values).map(|word| ProblemWord(code_of(&word).to_owned()))
+    PossibleValuesParser::new(PROBLEMS.map(|(word, help)| PossibleValue::new(word).help(help)))
+        .map(ProblemWord)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn the_flag_and_explain_take_the_usual_word_for_a_problem() {
-        for (word, code) in [("few-replicas", "few-copies"), ("corrupt", "damaged"), ("damaged", "damaged")] {
-            let parsed = problem_parser().parse_ref(&clap::Command::new("list"), None, word.as_ref());
-            assert_eq!(parsed.unwrap().0, code);
-            assert!(crate::explain::explain(word).is_ok(), "{word}");
-        }
-    }
 
     #[test]
     fn the_flag_takes_every_problem_that_stores_report() {

@@ -54,7 +54,7 @@ pub(super) enum Kind {
     /// The region is not merged with its left neighbour.
     Split,
     /// Its replicas stay on their stores.
-    #[value(name = "replicas", alias = "copies")]
+    #[value(name = "replicas")]
     Copies,
     /// Its leader stays, and returns after a restart.
     Leader,

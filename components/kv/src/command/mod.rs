@@ -23,7 +23,7 @@ use types::{
 
 use crate::{Error, RegionTime, Result, Round, txn, value::Expiry};
 
-pub use crate::limits::{COMMAND_BYTES_MAX as SIZE_BYTES_MAX, KEY_BYTES_MAX};
+pub use crate::limits::KEY_BYTES_MAX;
 pub use bounds::Bounds;
 pub use invalid::Invalid;
 pub(crate) use invalid::check_nonempty_key;
@@ -149,7 +149,7 @@ fn with_handler<'a, T>(command: &'a Command, visit: impl FnOnce(&dyn Handler<'a>
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
-    use types::{CompareAndSwap, Condition, Pair, PlacementTxn};
+    use types::{CompareAndSwap, Condition, Pair, PlacementTxn, size::COMMAND_BYTES_MAX};
 
     use super::*;
 
@@ -217,14 +217,14 @@ mod tests {
     #[test]
     fn commands_have_a_size() {
         let overhead = size_bytes(&Command::Put(pair(1, 0)));
-        let fits = SIZE_BYTES_MAX - overhead;
+        let fits = COMMAND_BYTES_MAX - overhead;
         assert_eq!(check(&Command::Put(pair(1, fits))), Ok(()));
-        let too_large = Err(Invalid::TooLarge { size_bytes: SIZE_BYTES_MAX + 1 });
+        let too_large = Err(Invalid::TooLarge { size_bytes: COMMAND_BYTES_MAX + 1 });
         assert_eq!(check(&Command::Put(pair(1, fits + 1))), too_large);
-        let half = SIZE_BYTES_MAX / 2 - overhead;
+        let half = COMMAND_BYTES_MAX / 2 - overhead;
         assert_eq!(check(&Command::BatchPut { pairs: vec![pair(1, half), pair(1, half)] }), Ok(()));
         assert_eq!(check(&Command::BatchPut { pairs: vec![pair(1, half), pair(1, half + 1)] }), too_large);
-        let value = Some(Bytes::from(vec![0; SIZE_BYTES_MAX / 2]));
+        let value = Some(Bytes::from(vec![0; COMMAND_BYTES_MAX / 2]));
         let swap =
             CompareAndSwap { key: "k".into(), expected: value.clone(), replacement: value, ttl_seconds: 0 };
         assert!(matches!(check(&Command::CompareAndSwap(swap)), Err(Invalid::TooLarge { .. })));

@@ -32,14 +32,6 @@ impl Deletions {
         Deletions { rest: Some(range), up_to }
     }
 
-    /// Takes in the keys of other deletions. The timestamp stays, so that it can grow old.
-    #[deprecated = "use `KeyRange::widen`"]
-    pub fn widen(&mut self, other: Deletions) {
-        if let Some((own, other)) = self.rest.as_mut().zip(other.rest) {
-            own.widen(other);
-        }
-    }
-
     #[must_use]
     pub fn is_done(&self) -> bool {
         self.rest.is_none()

@@ -308,9 +308,6 @@ fn length(count: usize) -> u32 {
     u32::try_from(count).expect("a command is smaller than 4 GiB")
 }
 
-#[deprecated = "use `StatusRecord`"]
-pub type MarkRow = StatusRecord;
-
 #[cfg(test)]
 mod tests {
     use super::*;

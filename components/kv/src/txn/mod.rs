@@ -29,8 +29,6 @@ pub use self::{
     rows::{find_holder, is_locked},
 };
 pub(crate) use self::{read::TxnReading, safe_point::SafePoint};
-/// The released name of [`crate::rows::inherit`].
-pub use crate::rows::inherit as inherit_safe_point;
 use crate::{
     Invalid, Result, Round,
     command::{Bounds, Handler, Scope, check_nonempty_key},

@@ -501,12 +501,6 @@ pub const VERDICTS_MAX: usize = 1_024;
 /// The time after which a leadership returns to its pinned store. A store that has handed over reports its reason by then.
 pub const PINNED_LEADER_WAIT: Duration = Duration::from_secs(2);
 
-#[deprecated = "use `TRAFFIC_INTERVAL`"]
-pub const USAGE_INTERVAL: Duration = TRAFFIC_INTERVAL;
-
-#[deprecated = "use `BOOTSTRAPPED_REGIONS_MAX`"]
-pub const FOUNDED_REGIONS_MAX: usize = BOOTSTRAPPED_REGIONS_MAX;
-
 /// The bounds of the setting `change_life`. The lower one outlasts an election.
 pub const CHANGE_LIFE_MIN: Duration = Duration::from_secs(5);
 pub const CHANGE_LIFE_MAX: Duration = Duration::from_hours(30 * 24);

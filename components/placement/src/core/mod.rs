@@ -29,16 +29,3 @@ pub use self::{
 mod testing;
 #[cfg(test)]
 mod tests;
-
-#[deprecated = "use `bootstrapping`"]
-pub mod founding {
-    pub use super::bootstrapping::*;
-    pub type Founding = Bootstrapping;
-    pub type FoundingError = BootstrapError;
-}
-
-#[deprecated = "use `request`"]
-pub mod ask {
-    pub use super::request::{PlacementRequest as Ask, *};
-    pub type Found = RouteAnswer;
-}

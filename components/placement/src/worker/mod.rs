@@ -400,11 +400,6 @@ impl Client {
         self.call(request.into(), Responder::new(move |result| responder.reply(result.and_then(C::unwrap))));
     }
 
-    #[deprecated = "use `request`"]
-    pub fn ask<C: PlacementRequest>(&self, request: C, responder: Responder<C::Answer>) {
-        self.request(request, responder);
-    }
-
     /// Sends any request, as [`Client::request`] does.
     pub fn call(&self, call: Call, responder: Responder<Answer>) {
         self.mailbox.send(PlacementMail::Call(call, responder));

@@ -196,12 +196,6 @@ impl RaftGroup {
         self.configurations.prune(self.log.truncated().index);
     }
 
-    /// Sets another election timeout. That is safe at any time, because promises and leases do not depend on it.
-    pub fn set_election_timeout(&mut self, now: Instant, election_timeout: std::time::Duration) {
-        std::sync::Arc::make_mut(&mut self.options.behaviour).election_timeout = election_timeout;
-        self.election.rearm(&self.options, now);
-    }
-
     /// Sets another priority, because placement now prefers other stores. It applies from the next election timeout on.
     pub fn set_priority(&mut self, priority: i32) {
         self.options.priority = priority;

@@ -360,11 +360,6 @@ impl World {
         self.agenda.add(self.now, Event::Start(host));
     }
 
-    #[deprecated = "use `bootstrap`"]
-    pub fn found(&mut self, host: HostId, origin: Origin, known_stores: Vec<StoreRecord>) {
-        self.bootstrap(host, origin, known_stores);
-    }
-
     /// Returns the record with which a machine asks for a store id.
     #[must_use]
     pub fn applicant(&self, host: HostId) -> StoreRecord {

@@ -207,9 +207,6 @@ impl Network {
     }
 }
 
-#[deprecated = "use `Delivery`"]
-pub type Fate = Delivery;
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -338,13 +338,6 @@ impl Store {
         self.inner.views.len()
     }
 
-    /// Returns the regions that clients have read or written here since the last call. The first call begins the count.
-    #[must_use]
-    #[deprecated = "use `meter_load`"]
-    pub fn take_used_regions(&self) -> Vec<RegionId> {
-        LoadMeter::shared(&self.inner.loads).take().into_keys().collect()
-    }
-
     /// Returns the size above which this store splits a region; zero if it splits none.
     #[must_use]
     pub fn region_split_bytes(&self) -> u64 {

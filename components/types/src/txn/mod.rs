@@ -156,12 +156,3 @@ impl Lock {
         [&mut self.key, &mut self.primary].into_iter().chain(&mut self.secondaries).for_each(on_key);
     }
 }
-
-#[deprecated = "use `TxnStatus`"]
-pub type Fate = TxnStatus;
-
-#[deprecated = "use `KeyState`"]
-pub type Found = KeyState;
-
-#[deprecated = "use `StatusRecordKey`"]
-pub type Mark = StatusRecordKey;

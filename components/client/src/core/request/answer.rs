@@ -163,7 +163,7 @@ fn pairs_of_size(pairs: &[(Bytes, Bytes)]) -> Option<u32> {
 
 /// Updates the cache with the information in an error, and returns the consequence for the call.
 fn judge(cache: &mut RegionCache, target: &Target, error: &CallError) -> Consequence {
-    let (id, generation) = (target.route.region.id, target.route.generation());
+    let (id, generation) = (target.route.region.id, target.route.generation);
     match error {
         CallError::Region(error) => judge_region_error(cache, target, error),
         CallError::Refused(_) => Consequence::Final,
@@ -180,7 +180,7 @@ fn judge(cache: &mut RegionCache, target: &Target, error: &CallError) -> Consequ
 }
 
 fn judge_region_error(cache: &mut RegionCache, target: &Target, error: &RegionError) -> Consequence {
-    let (id, generation) = (target.route.region.id, target.route.generation());
+    let (id, generation) = (target.route.region.id, target.route.generation);
     match error {
         RegionError::NotLeader { leader: Some(leader) } => {
             // The cached descriptor lacks this leader, so it is older than a change of the region's peers.
@@ -227,7 +227,7 @@ fn learn_epoch(cache: &mut RegionCache, target: &Target, current: &[Region]) -> 
         // descriptor.
         return Consequence::Later(Duration::ZERO);
     }
-    cache.forget(known.id, target.route.generation());
+    cache.forget(known.id, target.route.generation);
     for region in current {
         // The first leader of a split's child is a peer on the store that proposed the split, which has just answered.
         cache.insert(region.clone(), region.find_peer_on(target.peer.store_id));

@@ -25,8 +25,6 @@ use types::{
     txn::{Heartbeat, KeyError, Timestamp, TxnAnswer, TxnCommand, TxnOutcome, TxnQuery},
 };
 
-/// A deprecated name of [`lock_resolver`].
-pub use self::lock_resolver as janitor;
 pub use self::{
     resolve::{Patience, end_dependent, end_expired, end_transaction, sweep},
     stock::{guard, needs_guard},

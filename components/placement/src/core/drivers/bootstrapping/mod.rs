@@ -127,12 +127,6 @@ impl Bootstrapping {
         &self.bootstrap_store
     }
 
-    #[deprecated = "use `bootstrap_store`"]
-    #[must_use]
-    pub fn founder(&self) -> &str {
-        self.bootstrap_store()
-    }
-
     /// Returns what the process does about an event.
     #[must_use]
     pub fn on(&self, event: Event) -> Action {
