@@ -55,13 +55,10 @@ impl Document {
     }
 
     fn parse(bytes: &[u8]) -> Result<Document, String> {
-        let bytes = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes);
-        let json: Value = serde_json::from_slice(bytes).map_err(|error| match error.is_eof() {
-            true if bytes.trim_ascii().is_empty() => "it is empty".to_owned(),
+        let text = input::text(bytes).map_err(|error| error.to_string())?;
+        let json: Value = serde_json::from_str(&text).map_err(|error| match error.is_eof() {
+            true if text.trim().is_empty() => "it is empty".to_owned(),
             true => format!("it is truncated after {}", ctl::counted(bytes.len() as u64, "byte")),
-            false if bytes.starts_with(&[0xff, 0xfe]) || bytes.starts_with(&[0xfe, 0xff]) => {
-                "it is UTF-16, and not UTF-8".to_owned()
-            }
             false => format!("it is not JSON: {error}"),
         })?;
         if let Some(number) = find_impossible(&json) {

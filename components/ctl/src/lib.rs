@@ -38,6 +38,7 @@ mod keyspace;
 mod keyspace_args;
 mod lines;
 mod links;
+mod list_item;
 mod lock;
 mod machines;
 mod moment;

@@ -1,4 +1,5 @@
-//! Text that people type: one parser for each kind of value, and the escapes with which such text is shown again.
+//! Text that people type: one parser for each kind of value, one decoder for their files, and the escapes with which such text
+//! is shown again.
 //!
 //! The configuration, the environment, the cluster's settings and all flags use these parsers, so a spelling that one of them
 //! takes works in all. docs/reference/input.md has the grammars. The crate knows no setting and no range. An error is a
@@ -9,20 +10,22 @@
 mod amount;
 mod escape;
 mod list;
-
-use clap::builder::{BoolishValueParser, TypedValueParser};
+mod text;
 
 pub use self::{
     amount::{count, duration, in_seconds, size},
     escape::{escaped, escaped_json, escaped_lines, is_control},
-    list::{Address, Item, addresses, items},
+    list::{Address, addresses, items},
+    text::{TextReader, text},
 };
 
 /// Parses `true`, `on`, `yes` or `1`, and their opposites, in any case.
 pub fn boolean(text: &str) -> Result<bool, String> {
-    BoolishValueParser::new()
-        .parse_ref(&clap::Command::default(), None, text.trim().as_ref())
-        .map_err(|_| "it is neither true nor false, on nor off, yes nor no".to_owned())
+    match text.trim().to_lowercase().as_str() {
+        "true" | "t" | "on" | "yes" | "y" | "1" => Ok(true),
+        "false" | "f" | "off" | "no" | "n" | "0" => Ok(false),
+        _ => Err("it is neither true nor false, on nor off, yes nor no".to_owned()),
+    }
 }
 
 /// Returns whether two texts for one setting spell the same value, like `90s` and `1.5min`.

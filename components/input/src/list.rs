@@ -1,8 +1,7 @@
 //! Lists, and the addresses in them.
 
-use std::{ffi::OsStr, fmt, net::Ipv6Addr};
+use std::{fmt, net::Ipv6Addr};
 
-use clap::builder::{PossibleValue, TypedValueParser};
 use http::uri::Authority;
 
 /// The address of a store.
@@ -12,28 +11,6 @@ pub struct Address {
     pub host_port: String,
     /// True if it was given with `https://`, so that plaintext would betray the user.
     pub needs_tls: bool,
-}
-
-/// A parser for one item of a flag that clap splits at commas. Like [`items`] it ignores spaces; an empty item is `None`.
-#[derive(Clone)]
-pub struct Item<P>(pub P);
-
-impl<P: TypedValueParser> TypedValueParser for Item<P> {
-    type Value = Option<P::Value>;
-
-    fn parse_ref(
-        &self,
-        command: &clap::Command,
-        flag: Option<&clap::Arg>,
-        text: &OsStr,
-    ) -> Result<Self::Value, clap::Error> {
-        let text = text.to_str().map_or(text, |text| text.trim().as_ref());
-        (!text.is_empty()).then(|| self.0.parse_ref(command, flag, text)).transpose()
-    }
-
-    fn possible_values(&self) -> Option<Box<dyn Iterator<Item = PossibleValue> + '_>> {
-        self.0.possible_values()
-    }
 }
 
 /// Returns the items of a list with commas, without the spaces around them and without empty ones.

@@ -24,15 +24,17 @@ pub fn read_key(path: &Path) -> Result<Vec<u8>, Flaw> {
     read_pem(path).map(String::into_bytes)
 }
 
-fn text_of(bytes: &[u8]) -> Result<String, &'static str> {
-    // Files that were joined have a mark before each part.
-    let text = String::from_utf8_lossy(bytes).replace('\u{feff}', "").replace("\r\n", "\n");
-    match bytes {
-        _ if text.trim().is_empty() => Err("it is empty"),
-        [0xff, 0xfe, ..] | [0xfe, 0xff, ..] => Err("it is UTF-16: save it as UTF-8"),
-        [0x30, 0x81..=0x83, ..] => Err("it is DER, and not PEM: convert it with `openssl`"),
-        _ => Ok(text.split_terminator(['\r', '\n']).flat_map(|line| [line.trim(), "\n"]).collect()),
+fn text_of(bytes: &[u8]) -> Result<String, String> {
+    if matches!(bytes, [0x30, 0x81..=0x83, ..]) {
+        return Err("it is DER, and not PEM: convert it with `openssl`".to_owned());
     }
+    // Files that were joined have a mark before each part.
+    let text =
+        input::text(bytes).map_err(|error| error.to_string())?.replace('\u{feff}', "").replace("\r\n", "\n");
+    if text.trim().is_empty() {
+        return Err("it is empty".to_owned());
+    }
+    Ok(text.split_terminator(['\r', '\n']).flat_map(|line| [line.trim(), "\n"]).collect())
 }
 
 #[cfg(test)]
@@ -56,8 +58,8 @@ mod tests {
 
     #[test]
     fn another_encoding_is_named() {
-        let utf16: Vec<u8> = format!("\u{feff}{PEM}").encode_utf16().flat_map(u16::to_le_bytes).collect();
-        for (bytes, cause) in [(&utf16[..], "UTF-16"), (b"\x30\x82\x01\x00", "DER"), (b"\n", "empty")] {
+        for (bytes, cause) in [(&b"gr\xfcn"[..], "encoding"), (b"\x30\x82\x01\x00", "DER"), (b"\n", "empty")]
+        {
             assert!(text_of(bytes).is_err_and(|error| error.contains(cause)), "{cause}");
         }
     }

@@ -11,8 +11,7 @@ use crate::failure::{Code, Failure, Result};
 pub(super) fn read(path: &Path) -> Result<Vec<(String, String)>> {
     let failure = || Failure::new(Code::Usage, format!("read configuration {}", path.display()));
     let failed = |error: &(dyn Error + 'static)| failure().because(error);
-    let bytes = fs::read(path).map_err(|error| failed(&error))?;
-    let text = str::from_utf8(&bytes).map_err(|error| failed(&error).hint("save the file as UTF-8"))?;
+    let text = fs::read(path).and_then(|bytes| input::text(&bytes)).map_err(|error| failed(&error))?;
     let table: toml::Table = text.parse().map_err(|error: toml::de::Error| {
         // The parser quotes the line, in which such a character looks like a space, or like nothing.
         let line =

@@ -26,7 +26,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("engine_rocks", &["types", "engine", "proto"]),
     ("input", &[]),
     ("chart", &[]),
-    ("net", &["types"]),
+    ("net", &["types", "input"]),
     ("transport", &["types", "raft", "store", "telemetry", "proto", "net"]),
     ("client", &["types", "proto", "net"]),
     ("ctl", &["types", "backup", "input", "chart", "client", "proto", "net"]),

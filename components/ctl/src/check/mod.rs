@@ -43,7 +43,7 @@ const OWN_KEYS: [&str; 7] = ["addr", "advertise_addr", "certs", "data_dir", "joi
 #[command(after_help = "Example: sheaf check --only clock,config")]
 pub struct Args {
     /// Check only these topics.
-    #[arg(long, value_parser = input::Item(clap::builder::EnumValueParser::<Topic>::new()), value_delimiter = ',', value_name = "TOPIC,…")]
+    #[arg(long, value_parser = crate::list_item::ListItem(clap::builder::EnumValueParser::<Topic>::new()), value_delimiter = ',', value_name = "TOPIC,…")]
     only: Vec<Option<Topic>>,
     #[command(flatten)]
     reading: Reading,

@@ -230,15 +230,10 @@ fn read_cursor(path: &Path) -> Result<Option<Cursor>> {
         Failure::new(Code::Usage, format!("{} has no cursor", path.display()))
             .hint("name a new file to begin at the present")
     };
-    match fs::read_to_string(path) {
+    match fs::read(path).and_then(|bytes| input::text(&bytes)) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(error) => Err(unreadable().because(&error)),
-        Ok(text) => text
-            .trim_start_matches('\u{feff}')
-            .trim()
-            .parse()
-            .map(Some)
-            .map_err(|error: WatchError| unreadable().because(&error)),
+        Ok(text) => text.trim().parse().map(Some).map_err(|error: WatchError| unreadable().because(&error)),
     }
 }
 

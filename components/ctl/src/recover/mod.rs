@@ -36,7 +36,7 @@ pub enum Verb {
         #[arg(long, value_name = "FILE")]
         out: PathBuf,
         /// The lost stores, separated by commas. Default: all that do not answer.
-        #[arg(long, value_name = "ID,…", value_parser = input::Item(clap::value_parser!(u64)), value_delimiter = ',')]
+        #[arg(long, value_name = "ID,…", value_parser = crate::list_item::ListItem(clap::value_parser!(u64)), value_delimiter = ',')]
         lost: Vec<Option<u64>>,
         #[command(flatten)]
         reading: Reading,

@@ -82,9 +82,11 @@ impl Plan {
             Failure::new(code, format!("{} {text}", path.display()))
                 .hint("make a plan with `sheaf recover plan --out FILE`")
         };
-        let text =
+        let bytes =
             fs::read(path).map_err(|error| failure(Code::NotFound, "cannot be read").because(&error))?;
-        let file: File = serde_json::from_slice(&text)
+        let text =
+            input::text(&bytes).map_err(|error| failure(Code::Refused, "is not a plan").because(&error))?;
+        let file: File = serde_json::from_str(&text)
             .map_err(|error| failure(Code::Refused, "is not a plan").because(&error))?;
         let message =
             file.plan.message().filter(|_| file.schema == SCHEMA && file.checksum == file.plan.checksum());

@@ -151,7 +151,7 @@ pub enum Verb {
 #[derive(clap::Args)]
 pub struct List {
     /// Only regions with one of these problems.
-    #[arg(long, value_parser = input::Item(problem_parser()), value_delimiter = ',')]
+    #[arg(long, value_parser = crate::list_item::ListItem(problem_parser()), value_delimiter = ',')]
     problem: Vec<Option<ProblemWord>>,
     /// Only regions with a replica on this store.
     #[arg(long, value_name = "ID")]

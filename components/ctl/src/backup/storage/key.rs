@@ -11,7 +11,7 @@ use base64::{Engine, engine::general_purpose::STANDARD};
 use ring::rand::{SecureRandom, SystemRandom};
 use tempfile::NamedTempFile;
 
-use crate::{Code, Failure, Result, key_format::KeyFormat, lines::Lines, print_dry_run, print_line};
+use crate::{Code, Failure, Result, key_format::KeyFormat, print_dry_run, print_line};
 
 /// The variable that names the file.
 pub const KEY_FILE_VARIABLE: &str = "SHEAF_BACKUP_KEY_FILE";
@@ -61,8 +61,12 @@ pub(super) fn read(path: &Path) -> Result<Key> {
         Failure::new(Code::Usage, format!("could not read the key file {name}")).because(&error)
     })?;
     let secret = parse(&bytes).ok_or_else(|| {
-        Failure::new(Code::Usage, format!("{name} has no key: that is 32 random bytes, as they are, in 64 hexadecimal digits, or in Base64"))
-            .hint("`sheaf backup keygen FILE` writes one")
+        let failure = Failure::new(Code::Usage, format!("{name} has no key: that is 32 random bytes, as they are, in 64 hexadecimal digits, or in Base64"))
+            .hint("`sheaf backup keygen FILE` writes one");
+        match input::text(&bytes) {
+            Ok(_) => failure,
+            Err(error) => failure.because(&error),
+        }
     })?;
     Ok(Key::new(&secret, draw))
 }
@@ -72,10 +76,7 @@ fn parse(bytes: &[u8]) -> Option<[u8; 32]> {
     if bytes.len() == 32 && !str::from_utf8(bytes).is_ok_and(|text| !text.trim().contains(char::is_control)) {
         return bytes.try_into().ok();
     }
-    let (mut lines, mut text) = (Lines::new(bytes).ok()?, String::new());
-    while let Some(line) = lines.read().ok()? {
-        text.extend(line.split_whitespace());
-    }
+    let text: String = input::text(bytes).ok()?.split_whitespace().collect();
     KeyFormat::Hex.parse(&text).or_else(|_| STANDARD.decode(&text)).ok()?.try_into().ok()
 }
 

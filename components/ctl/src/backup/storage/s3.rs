@@ -1,6 +1,6 @@
 //! The client of a bucket. Only this file sees credentials. A flag goes before S3's variable, and that before the general one.
 
-use std::{env, ffi::OsStr, fs, path::PathBuf, sync::Arc, time::Duration};
+use std::{env, ffi::OsStr, path::PathBuf, sync::Arc, time::Duration};
 
 use clap::{
     Arg, Command,
@@ -171,8 +171,8 @@ impl Flags {
             return Ok(None);
         };
         let unusable = || usage(&format!("could not read certificates in PEM from {}", path.display()));
-        let pem = fs::read_to_string(&path).map_err(|error| unusable().because(&error))?;
-        let roots = Certificate::from_pem_bundle(pem.trim_start_matches('\u{feff}').as_bytes());
+        let pem = net::read_pem(&path).map_err(|error| unusable().because(&error))?;
+        let roots = Certificate::from_pem_bundle(pem.as_bytes());
         Some(roots.map_err(|error| unusable().because(&error))?)
             .filter(|roots| !roots.is_empty())
             .map(Some)

@@ -193,9 +193,7 @@ impl Row {
 }
 
 fn no_beginning(first_line: &str, format: Option<Format>) -> &'static str {
-    if first_line.contains('\0') {
-        "the file is binary data, not text"
-    } else if first_line.starts_with('<') {
+    if first_line.starts_with('<') {
         "the file is HTML or XML: save it as CSV"
     } else if format == Some(Format::Jsonl) {
         "it is not a complete JSON object"

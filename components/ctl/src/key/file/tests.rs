@@ -127,8 +127,8 @@ fn files_as_people_save_them_have_the_same_rows() {
 fn a_flaw_is_named_with_its_line() {
     let long_key = format!("key,value\n{},v\n", "k".repeat(KEY_BYTES_MAX + 1));
     let endless = format!("key,value\na,\"{}", format!("{}\n", "x".repeat(1 << 20)).repeat(41));
-    let cases: [(&[u8], u64, &str); 19] = [
-        (b"\xff\xfek\0e", 1, "inside a character"),
+    let cases: [(&[u8], u64, &str); 21] = [
+        (b"\xff\xfek\0e", 1, "its encoding"),
         (b"My keys\na,b\n", 1, "no header"),
         (b"\r\n\r\nkey,value,tll\r\n", 3, "\"tll\" is not one of"),
         (b"key,value,Key\n", 1, "key twice"),
@@ -140,7 +140,9 @@ fn a_flaw_is_named_with_its_line() {
         (endless.as_bytes(), 2, "none closes it"),
         (b"key,value\na,\"v\" w\n", 2, "out of place"),
         (b"key, value\na, v\n", 2, "padding"),
-        (b"key,value\na,gr\xfcn\n", 2, "not in UTF-8"),
+        (b"key,value\na,gr\xfcn\n", 2, "its encoding"),
+        (b"key,value\r\xfc,v\r", 2, "its encoding"),
+        (b"k\0e\0y\0,\0", 1, "its encoding"),
         (b"key,value,expires_at\na,v,01/02/2030\n", 2, "with its zone"),
         (b"key,value,expires_at,ttl\na,v,2030-01-02T00:00:00Z,5\n", 2, "keep one"),
         (b"key,value,ttl\na,v,-5\n", 2, "ttl is \"-5\""),
@@ -165,7 +167,7 @@ fn no_cut_export_gives_a_row_that_it_did_not_have() {
 }
 
 #[test]
-fn a_file_with_one_meaning_is_read_in_any_unicode_and_with_any_line_ends() {
+fn a_file_with_one_meaning_is_read_in_utf8_and_utf16_and_with_any_line_ends() {
     let clean = read("key,value\na,1\nb,😀\n".as_bytes()).expect("it is clean");
     for file in [
         "Our keys, as of today\nSource:,staging\nkey,value\na,1\nb,😀",
@@ -179,12 +181,10 @@ fn a_file_with_one_meaning_is_read_in_any_unicode_and_with_any_line_ends() {
         "Our keys\n{\"key\":\"a\",\"value\":\"1\"}\u{feff}{\"key\":\"b\",\"value\":\"😀\"}\n// the end\n",
     ] {
         for text in ["\n", "\r\n", "\r", "\r\r\n"].map(|end| format!("\u{feff}{}", file.replace('\n', end))) {
-            let forms: [Vec<u8>; 5] = [
+            let forms: [Vec<u8>; 3] = [
                 text.clone().into(),
                 text.encode_utf16().flat_map(u16::to_le_bytes).collect(),
                 text.encode_utf16().flat_map(u16::to_be_bytes).collect(),
-                text.chars().map(u32::from).flat_map(u32::to_le_bytes).collect(),
-                text.chars().map(u32::from).flat_map(u32::to_be_bytes).collect(),
             ];
             for form in forms {
                 assert_eq!(
