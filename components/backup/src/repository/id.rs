@@ -2,12 +2,15 @@
 
 use std::{fmt, str::FromStr};
 
+use jiff::{SignedDuration, civil::DateTime};
 use serde::{Deserialize, Serialize};
-use time::{OffsetDateTime, format_description::well_known::Iso8601};
 use types::WallTime;
 
 /// The last second of the year 9999.
 const SECONDS_MAX: i64 = 253_402_300_799;
+
+/// A time without a zone reaches to that second, and a `jiff::Timestamp` does not.
+const EPOCH: DateTime = DateTime::constant(1970, 1, 1, 0, 0, 0, 0);
 
 /// The name of a backup: the second in which it began, such as `20261226T200311Z`. A later backup has a higher one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -29,9 +32,7 @@ impl BackupId {
 
 impl fmt::Display for BackupId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let utc = OffsetDateTime::from_unix_timestamp(self.0).map_err(|_| fmt::Error)?;
-        let ((year, month, day), (hour, minute, second)) = (utc.to_calendar_date(), utc.to_hms());
-        write!(f, "{year:04}{:02}{day:02}T{hour:02}{minute:02}{second:02}Z", u8::from(month))
+        write!(f, "{}", EPOCH.saturating_add(SignedDuration::from_secs(self.0)).strftime("%Y%m%dT%H%M%SZ"))
     }
 }
 
@@ -39,8 +40,8 @@ impl FromStr for BackupId {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<BackupId, &'static str> {
-        let id =
-            OffsetDateTime::parse(text, &Iso8601::DEFAULT).ok().map(|utc| BackupId(utc.unix_timestamp()));
+        let id = text.strip_suffix('Z').and_then(|utc| utc.parse::<DateTime>().ok());
+        let id = id.map(|utc| BackupId(utc.duration_since(EPOCH).as_secs()));
         id.filter(|id| (0..=SECONDS_MAX).contains(&id.0) && id.to_string() == text)
             .ok_or("the id of a backup looks like 20261226T200311Z")
     }

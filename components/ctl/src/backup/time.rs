@@ -9,12 +9,12 @@ use jiff::{
     Timestamp, Zoned,
     civil::{DateTime, Time},
     fmt::{rfc2822, temporal::Pieces},
-    tz::{AmbiguousOffset, Offset, TimeZone},
+    tz::{AmbiguousOffset, TimeZone},
 };
 use serde_json::{Value, json};
 use types::WallTime;
 
-use crate::Moment;
+use crate::moment::{Moment, fixed_offset};
 
 const FORMS: &str = "write a time like \"2026-12-31 14:05:09\", with UTC, +01:00 or Europe/Berlin behind it unless it is local; or \"10m ago\"; or latest";
 
@@ -41,9 +41,7 @@ pub(super) fn parse(text: &str) -> Result<At, String> {
 
 /// Returns a time in the local zone, with its offset. [`parse`] reads it again.
 pub(super) fn exact(time: WallTime) -> String {
-    let instant =
-        Timestamp::from_millisecond(time.0.try_into().unwrap_or(i64::MAX)).unwrap_or(Timestamp::MAX);
-    instant.to_zoned(TimeZone::system()).strftime("%Y-%m-%d %H:%M:%S%.3f %:z").to_string()
+    Moment(time.0).local().strftime("%Y-%m-%d %H:%M:%S%.3f %:z").to_string()
 }
 
 pub(super) fn window_lines(windows: &[Window]) -> impl Iterator<Item = String> {
@@ -134,18 +132,14 @@ fn civil(text: &str, now: &Zoned) -> Option<DateTime> {
 }
 
 fn zone(name: &str) -> Result<TimeZone, String> {
-    let upper = name.to_uppercase();
-    let offset = ["UTC", "GMT", "Z"].iter().find_map(|zero| upper.strip_prefix(zero)).unwrap_or(&upper);
-    if offset.is_empty() {
-        Ok(TimeZone::UTC)
-    } else if offset.starts_with(['+', '-']) {
-        let full = || Pieces::parse(&format!("2000-01-01T00:00{offset}")).ok()?.to_numeric_offset();
-        let fixed = full().or_else(|| Offset::from_hours(offset.parse().ok()?).ok());
-        fixed.map(TimeZone::fixed).ok_or_else(|| format!("{name:?} is not an offset like +01:00"))
+    if let Some(offset) = fixed_offset(name) {
+        Ok(TimeZone::fixed(offset))
     } else if name.contains('/') {
         TimeZone::get(name).map_err(|_| {
             format!("this machine does not know the zone {name:?}: write its offset, like +01:00")
         })
+    } else if name.contains(['+', '-']) {
+        Err(format!("{name:?} is not an offset like +01:00"))
     } else {
         Err(format!(
             "the zone {name:?} is ambiguous or unknown: write UTC, an offset like -06:00, or a place like America/Chicago"

@@ -14,7 +14,6 @@ use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
     KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, SanType,
 };
-use time::OffsetDateTime;
 
 use super::{Holder, Writing, read};
 use crate::{Code, Failure, Result, print_dry_run, print_line, role::described, units};
@@ -153,8 +152,9 @@ fn new_key() -> Result<KeyPair> {
 fn params(name: &str, hosts: Vec<String>, life: Duration) -> Result<CertificateParams> {
     let mut params = CertificateParams::new(hosts).context("name the hosts")?;
     params.distinguished_name.push(DnType::CommonName, name);
-    params.not_before = OffsetDateTime::now_utc() - BACKDATING;
-    params.not_after = OffsetDateTime::now_utc() + life.min(CA_LIFE);
+    let now = rcgen::date_time_ymd(1970, 1, 1) + Duration::from_millis(units::now_millis());
+    params.not_before = now - BACKDATING;
+    params.not_after = now + life.min(CA_LIFE);
     Ok(params)
 }
 

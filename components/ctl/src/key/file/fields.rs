@@ -5,14 +5,19 @@ use base64::{
     engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD},
 };
 use client::Bytes;
-use time::{
-    Date, OffsetDateTime,
-    format_description::well_known::{Iso8601, Rfc2822, Rfc3339},
+use jiff::{
+    civil::{Date, DateTime},
+    fmt::{rfc2822, strtime::BrokenDownTime, temporal::Pieces},
+    tz::Offset,
 };
 use types::WallTime;
 
 use super::{is_blank, quoted};
-use crate::{Moment, key::single, key_format::KeyFormat};
+use crate::{
+    key::single,
+    key_format::KeyFormat,
+    moment::{EPOCH, Moment, fixed_offset},
+};
 
 /// The names of the fields, in the order of [`super::Fields`].
 pub(super) const NAMES: [&str; 5] = ["key", "value", "expires_at", "ttl", "encoding"];
@@ -95,7 +100,7 @@ pub(super) fn parse_ttl(text: &str) -> Result<u64, String> {
         Ok(_)
             if [8, 12, 14].contains(&whole.len())
                 && whole.starts_with("20")
-                && Date::parse(&whole[..8], &Iso8601::DEFAULT).is_ok() =>
+                && whole[..8].parse::<Date>().is_ok() =>
         {
             Some("it looks like a date: write expires_at, or add the unit s")
         }
@@ -131,13 +136,11 @@ pub(super) fn unix_time(number: u64) -> Option<String> {
 
 pub(super) fn parse_expiry(text: &str) -> Result<WallTime, String> {
     let flaw = |advice| format!("expires_at is {}: {advice}", quoted(text));
-    let time = OffsetDateTime::parse(text, &Rfc3339)
-        .ok()
-        .or_else(|| OffsetDateTime::parse(&iso_8601(text)?, &Iso8601::DEFAULT).ok());
-    let time = time.or_else(|| OffsetDateTime::parse(text, &Rfc2822).ok());
+    let time = with_offset(text)
+        .map(|(time, offset)| time.duration_since(EPOCH) - offset.duration_since(Offset::UTC));
     // PowerShell's JSON.
     let of_dotnet = || text.strip_prefix("/Date(")?.strip_suffix(")/")?.parse().ok();
-    let millis = time.map(|time| time.unix_timestamp_nanos() / 1_000_000).or_else(of_dotnet);
+    let millis = time.map(|time| time.as_millis()).or_else(of_dotnet);
     let millis = millis.ok_or_else(|| flaw("write a time with its zone, such as 2030-01-31T12:00:00Z"))?;
     u64::try_from(millis)
         .ok()
@@ -146,26 +149,24 @@ pub(super) fn parse_expiry(text: &str) -> Result<WallTime, String> {
         .ok_or_else(|| flaw("if this means never, leave it empty"))
 }
 
-/// Returns a time such as `2030-01-31 12:00:00 +0100 CET` or `2030-01-31 12:00 UTC` in the basic form of ISO 8601.
-fn iso_8601(text: &str) -> Option<String> {
-    let text = text.to_uppercase();
-    let (date, rest) = text
-        .split_once(['T', ' '])
-        .filter(|(date, _)| date.get(..4).is_some_and(|year| year.parse::<u16>().is_ok()))?;
-    let (clock, zone) =
-        rest.split_at(rest.find(|letter: char| !letter.is_ascii_digit() && !":.,".contains(letter))?);
-    let offset = match zone.trim() {
-        "Z" | "UTC" | "GMT" => "Z",
-        // The name behind an offset adds nothing.
-        zone => zone.trim_start_matches("UTC").trim_start_matches("GMT").split([' ', '[']).next()?,
-    };
-    // Without its separators, a part of one digit would shift the others.
-    let padded =
-        |text: &str| text.split(['-', '/', ':']).map(|part| format!("{part:0>2}")).collect::<String>();
-    let (clock, fraction) = clock.split_at(clock.find(['.', ',']).unwrap_or(clock.len()));
-    let (date, clock) = (padded(date), padded(clock));
-    let is_whole = date.len() == 8 && (clock.len() == 6 || (clock.len() == 4 && fraction.is_empty()));
-    is_whole.then(|| format!("{date}T{clock}{fraction}{}", offset.replace(':', "")))
+/// Parses a time of ISO 8601, of a mail, or of a database, such as `2030/01/31 12:00:00 +0100 CET`.
+fn with_offset(text: &str) -> Option<(DateTime, Offset)> {
+    if let Ok(pieces) = Pieces::parse(text) {
+        return Some((pieces.date().to_datetime(pieces.time()?), pieces.to_numeric_offset()?));
+    }
+    if let Ok(zoned) = rfc2822::parse(text) {
+        // The parser takes an abbreviation that it does not know for UTC.
+        return Some((zoned.datetime(), text.split(' ').rev().take(2).find_map(fixed_offset)?));
+    }
+    let text = text.replace('/', "-");
+    let forms = ["%Y-%m-%d %T%.f", "%Y-%m-%d %R", "%Y-%m-%dT%T%.f", "%Y-%m-%dT%R"];
+    let (time, len) = forms.iter().find_map(|form| BrokenDownTime::parse_prefix(form, &text).ok())?;
+    let zone = text[len..].trim_start();
+    // The name behind an offset adds nothing.
+    let has_name = |(offset, name): &(&str, &str)| offset.contains(['+', '-']) && !name.contains(' ');
+    let offset = zone.split_once([' ', '[']).filter(has_name).map_or(zone, |(offset, _)| offset);
+    // Only with the year first is the order of day and month certain.
+    Some((time.to_datetime().ok().filter(|time| time.year() > 31)?, fixed_offset(offset)?))
 }
 
 /// Returns a name in lower case, without the marks that join or surround words.

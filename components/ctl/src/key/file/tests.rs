@@ -209,10 +209,15 @@ fn a_time_is_read_as_programs_write_it() {
         "2030-01-31T13:00+01:00[Europe/Paris]",
         "20300131T120000Z",
         "2030/1/31 3:0:0 -09:00",
+        "2030-01-31T12:00:00 UTC",
         "Thu, 31 Jan 2030 12:00:00 GMT",
+        "Thu, 31 Jan 2030 13:00:00 +0100 (CET)",
         "/Date(1896091200000)/",
     ] {
         assert_eq!(fields::parse_expiry(text), Ok(WallTime(1_896_091_200_000)), "{text}");
+    }
+    for text in [Moment(EXPIRY_MAX).rfc3339(), "9999-12-31 23:59:59.999 UTC".to_owned()] {
+        assert_eq!(fields::parse_expiry(&text), Ok(WallTime(EXPIRY_MAX)), "{text}");
     }
     for text in [
         "2030-01-31",
@@ -220,7 +225,10 @@ fn a_time_is_read_as_programs_write_it() {
         "2030-01-31 12:00 CST",
         "2030-01-31 12.30 UTC",
         "2030-01-31 01:00 PM Z",
+        "2030-01-31 12:00 UTC +01:00",
+        "Thu, 31 Jan 2030 12:00:00 CET",
         "01/02/2030 12:00Z",
+        "01/02/03 12:00Z",
         "0001-01-01T00:00:00Z",
     ] {
         assert!(fields::parse_expiry(text).is_err(), "{text}");
