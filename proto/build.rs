@@ -8,7 +8,7 @@ use heck::{ToSnakeCase, ToUpperCamelCase};
 use prost_build::{Config, Service, ServiceGenerator};
 use protox::prost_reflect::{DescriptorPool, FieldDescriptor, Kind, MessageDescriptor, prost::Message as _};
 
-const FILES: [&str; 24] = [
+const FILES: &[&str] = &[
     "vocabulary.proto",
     "raft.proto",
     "command.proto",
@@ -32,7 +32,6 @@ const FILES: [&str; 24] = [
     "tikv/keyspacepb.proto",
     "tikv/meta_storagepb.proto",
     "tikv/etcd.proto",
-    "health.proto",
 ];
 
 fn main() -> Result<(), Box<dyn Error>> {

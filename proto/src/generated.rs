@@ -39,13 +39,6 @@ pub mod pdpb {
 pub mod tikvpb {
     package!("tikvpb");
 }
-pub mod grpc {
-    pub mod health {
-        pub mod v1 {
-            package!("grpc.health.v1");
-        }
-    }
-}
 pub mod sheaf {
     pub mod admin {
         pub mod v1 {

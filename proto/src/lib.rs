@@ -1,7 +1,7 @@
 //! All messages on the network and on disk, and their conversions to domain types.
 //!
 //! The .proto files are beside `src`: our own formats (`vocabulary`, `raft`, `command`, `txn`, `disk`, `placement`, `admin`)
-//! and the public protocol of TiKV's clients (`tikv/*`, `health`). `build.rs` generates the modules below; the feature
+//! and the public protocol of TiKV's clients (`tikv/*`). `build.rs` generates the modules below; the feature
 //! `grpc` adds the clients and servers of the services. [`convert`] turns messages into domain types and refuses
 //! malformed ones, so that the code behind it needs no protobuf type.
 //!
@@ -25,9 +25,7 @@ pub mod size;
 pub mod trim;
 
 pub use generated::{
-    errorpb, etcdserverpb,
-    grpc::health::v1 as health,
-    keyspacepb, kvrpcpb, meta_storagepb, metapb, pdpb,
+    errorpb, etcdserverpb, keyspacepb, kvrpcpb, meta_storagepb, metapb, pdpb,
     sheaf::{
         admin::v1 as admin, changes::v1 as changes, command::v1 as command, disk::v1 as disk,
         placement::v1 as placement, raft::v1 as raft, vocabulary::v1 as vocabulary,
@@ -36,6 +34,8 @@ pub use generated::{
 };
 
 pub use prost::Message;
+#[cfg(feature = "grpc")]
+pub use tonic_health::pb as health;
 
 /// The .proto files as an encoded `FileDescriptorSet`, for gRPC's reflection.
 pub const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors.bin"));

@@ -56,7 +56,6 @@ type Tikv = proto::tikvpb::tikv_client::TikvClient<Recorder>;
 type Pd = proto::pdpb::pd_client::PdClient<Recorder>;
 type Keyspace = proto::keyspacepb::keyspace_client::KeyspaceClient<Recorder>;
 type MetaStorage = proto::meta_storagepb::meta_storage_client::MetaStorageClient<Recorder>;
-type Health = proto::health::health_client::HealthClient<Recorder>;
 type StoreTransport = proto::raft::store_transport_client::StoreTransportClient<Recorder>;
 
 #[test]
@@ -91,8 +90,6 @@ fn methods_have_the_names_that_clients_call() {
         Keyspace, load_keyspace => "/keyspacepb.Keyspace/LoadKeyspace";
         Keyspace, get_all_keyspaces => "/keyspacepb.Keyspace/GetAllKeyspaces";
         MetaStorage, get => "/meta_storagepb.MetaStorage/Get";
-        Health, check => "/grpc.health.v1.Health/Check";
-        Health, watch => "/grpc.health.v1.Health/Watch";
         StoreTransport, hello => "/sheaf.raft.v1.StoreTransport/Hello";
     }
 }

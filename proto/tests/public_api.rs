@@ -2,7 +2,7 @@
 //! sent. Names and numbers are those of the interface, not of our definitions.
 
 use bytes::Bytes;
-use proto::{Message, errorpb, health, keyspacepb, kvrpcpb, meta_storagepb, metapb, pdpb, tikvpb};
+use proto::{Message, errorpb, keyspacepb, kvrpcpb, meta_storagepb, metapb, pdpb, tikvpb};
 
 /// A field whose value is bytes, text or a message.
 fn bytes(number: u64, value: impl AsRef<[u8]>) -> Vec<u8> {
@@ -416,13 +416,11 @@ fn splits_of_one_region() {
 }
 
 #[test]
-fn keyspaces_health_and_metadata() {
+fn keyspaces_and_metadata() {
     let keyspace = keyspacepb::KeyspaceMeta { id: 3, name: "n".into(), ..Default::default() };
     let header = Some(pdpb::ResponseHeader { cluster_id: 1, error: None });
     let loaded = keyspacepb::LoadKeyspaceResponse { header, keyspace: Some(keyspace) };
     check(loaded, &[bytes(1, number(1, 1)), bytes(2, [number(1, 3), bytes(2, "n")].concat())]);
-    let serving = health::health_check_response::ServingStatus::Serving.into();
-    check(health::HealthCheckResponse { status: serving }, &[number(1, 1)]);
     let asked = meta_storagepb::GetRequest { key: "k".into(), ..Default::default() };
     check(asked, &[bytes(2, "k")]);
     let header = Some(meta_storagepb::ResponseHeader { cluster_id: 1, revision: 8 });

@@ -223,7 +223,7 @@ fn unknown_variables(names: impl Iterator<Item = String>) -> Vec<(String, String
             && !sources::DEFAULTS.iter().any(|(_, variable)| variable == name)
             && !known.contains(name)
     };
-    let nearest = |name: &str| known.iter().min_by_key(|known| value::distance(name, known)).cloned();
+    let nearest = |name: &str| known.iter().min_by_key(|known| strsim::levenshtein(name, known)).cloned();
     names
         .filter(is_unknown)
         .map(|name| {
@@ -242,7 +242,7 @@ fn find_key(name: &str) -> Result<&'static str> {
         return Err(Failure::new(Code::Usage, format!("{name} is a setting of the cluster, not of a store"))
             .hint(*hint));
     }
-    let nearest = KEYS.iter().map(|key| (value::distance(name, key.name), key.name)).min();
+    let nearest = KEYS.iter().map(|key| (strsim::levenshtein(name, key.name), key.name)).min();
     let failure = Failure::new(Code::Usage, format!("there is no setting {name}"));
     Err(match nearest {
         Some((distance, nearest)) if distance <= 1 + name.len() / 3 => {

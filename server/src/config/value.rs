@@ -78,22 +78,6 @@ pub(crate) fn log_filter(text: &str) -> Result<String, String> {
     Ok(text.to_owned())
 }
 
-/// Returns the edit distance between two texts: the number of characters to insert, remove or replace.
-pub(crate) fn distance(left: &str, right: &str) -> usize {
-    let right: Vec<char> = right.chars().collect();
-    let mut costs: Vec<usize> = (0..=right.len()).collect();
-    for (row, letter) in left.chars().enumerate() {
-        let mut diagonal = costs[0];
-        costs[0] = row + 1;
-        for (column, other) in right.iter().enumerate() {
-            let replaced = diagonal + usize::from(letter != *other);
-            diagonal = costs[column + 1];
-            costs[column + 1] = replaced.min(diagonal + 1).min(costs[column] + 1);
-        }
-    }
-    costs[right.len()]
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -140,12 +124,5 @@ mod tests {
         for wrong in ["verbose", "store", "info,store=all", ""] {
             assert!(log_filter(wrong).is_err_and(|reason| reason.contains("error, warn, info")), "{wrong}");
         }
-    }
-
-    #[test]
-    fn distance_counts_changes() {
-        assert_eq!(distance("drian_timeout", "drain_timeout"), 2);
-        assert_eq!(distance("", "abc"), 3);
-        assert_eq!(distance("join", "join"), 0);
     }
 }

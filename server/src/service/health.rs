@@ -1,4 +1,6 @@
 //! The service `grpc.health.v1`, by which clients check whether a store lives. All services of a store have one status.
+//!
+//! The ready-made service of `tonic-health` ends a `Watch` of an unknown name with an error, which the protocol forbids.
 
 use std::{pin::Pin, sync::Arc};
 

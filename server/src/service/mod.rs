@@ -58,6 +58,7 @@ impl Services {
         let reflection = || {
             tonic_reflection::server::Builder::configure()
                 .register_encoded_file_descriptor_set(proto::DESCRIPTORS)
+                .register_encoded_file_descriptor_set(proto::health::FILE_DESCRIPTOR_SET)
         };
         let routes = Routes::from(http::router(state()).merge(pd::pages::router(state())))
             .add_service(tikv)

@@ -147,3 +147,18 @@ fn versions_are_declared_once() {
     }
     assert_none("third-party versions outside [workspace.dependencies]", &violations);
 }
+
+#[test]
+fn the_decision_names_exactly_the_third_party_crates() {
+    let manifest: toml::Table = read(&root().join("Cargo.toml")).parse().expect("the manifest is TOML");
+    let specs = manifest["workspace"]["dependencies"].as_table().expect("it has dependencies");
+    let used: BTreeSet<_> =
+        specs.iter().filter(|(_, spec)| spec.get("path").is_none()).map(|(name, _)| name.as_str()).collect();
+    let page = read(&root().join("docs/decisions/0002-third-party-crates.md"));
+    let rows = page.lines().filter(|line| line.starts_with("| ")).skip(2);
+    let rows = rows.filter(|row| !row.contains("a workspace of its own"));
+    let listed: BTreeSet<_> =
+        rows.filter_map(|row| row.split('|').nth(1)).flat_map(|cell| cell.trim().split(", ")).collect();
+    let violations: Vec<_> = used.symmetric_difference(&listed).map(|name| (*name).to_owned()).collect();
+    assert_none("crates that are only in Cargo.toml, or only in decision 0002", &violations);
+}
