@@ -14,7 +14,7 @@ use crate::{
     Client, Result,
     core::{
         Reply, Work,
-        txn::{self, Backoff, Cluster, TxnError, TxnOptions, TxnResult},
+        txn::{self, Cluster, Retries, TxnError, TxnOptions, TxnResult},
     },
 };
 
@@ -52,7 +52,7 @@ impl Client {
         options: TxnOptions,
         mut body: impl AsyncFnMut(&mut Transaction) -> std::result::Result<T, E>,
     ) -> std::result::Result<T, E> {
-        let mut backoff = Backoff::new(self, options.timeout);
+        let mut retries = Retries::new(self, options.timeout);
         loop {
             let mut txn = self.begin_transaction(options).await?;
             let start_ts = txn.start_ts();
@@ -69,7 +69,7 @@ impl Client {
                 },
             };
             // The same snapshot would have the same conflict.
-            if options.start_ts.is_some() || !backoff.pause(self, start_ts).await {
+            if options.start_ts.is_some() || !retries.pause(self, start_ts).await {
                 return Err(error);
             }
         }

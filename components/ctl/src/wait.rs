@@ -6,12 +6,12 @@ use tokio::{
     signal::ctrl_c,
     time::{Instant, sleep},
 };
+use types::Backoff;
 
 use crate::{Code, Failure, Result, print_error, units};
 
 /// The first polls follow one another quickly, for most changes end within a second.
-const POLL_INTERVAL_MIN: Duration = Duration::from_millis(50);
-const POLL_INTERVAL_MAX: Duration = Duration::from_secs(1);
+const POLLS: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(1));
 
 /// The interval at which progress is shown at most, and the time before it is shown first.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
@@ -63,7 +63,7 @@ impl WaitFlags {
         mut attempt: impl AsyncFnMut() -> Result<T>,
     ) -> Result<T> {
         let (began, patience) = (Instant::now(), self.timeout.unwrap_or(SILENCE_MAX));
-        let (mut shown, mut interval) = (Shown { text: String::new(), at: began }, POLL_INTERVAL_MIN);
+        let (mut shown, mut polls) = (Shown { text: String::new(), at: began }, POLLS);
         loop {
             let waited = began.elapsed();
             match attempt().await {
@@ -75,8 +75,7 @@ impl WaitFlags {
                     return result;
                 }
             }
-            sleep(interval).await;
-            interval = (interval * 2).min(POLL_INTERVAL_MAX);
+            sleep(polls.pause()).await;
         }
     }
 
@@ -89,7 +88,7 @@ impl WaitFlags {
         let began = Instant::now();
         let watching = async {
             let mut shown = Shown { text: String::new(), at: began };
-            let (mut interval, mut answered_at) = (POLL_INTERVAL_MIN, began);
+            let (mut polls, mut answered_at) = (POLLS, began);
             loop {
                 match shown.during(look()).await {
                     Ok(Progress::Ended(end)) => return Ok(Waited::Ended(end, began.elapsed())),
@@ -103,8 +102,7 @@ impl WaitFlags {
                     }
                     Err(failure) => return Err(failure),
                 }
-                sleep(interval).await;
-                interval = (interval * 2).min(POLL_INTERVAL_MAX);
+                sleep(polls.pause()).await;
             }
         };
         let deadline = async {

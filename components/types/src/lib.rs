@@ -7,6 +7,7 @@
 //! work that an entry gives to the state machine.
 
 mod access;
+mod backoff;
 mod backup;
 mod balancing;
 pub mod batch;
@@ -42,6 +43,7 @@ pub mod txn;
 mod version;
 
 pub use access::{AccessRole, Rights};
+pub use backoff::Backoff;
 pub use backup::{
     CutReport, CutStep, LastBackup, LogEnd, OpenRestore, Page, PinRead, PinnedPeer, RestoreStage, Restores,
     StoredPair,

@@ -22,7 +22,7 @@ use futures::{
     stream::FuturesUnordered,
 };
 use types::{
-    Instant, KeyRange, StoreId,
+    Backoff, Instant, KeyRange, StoreId,
     feed::{Change, JournalAnswer, JournalCall, JournalStep, Position, RowPage, WatchError},
     txn::Timestamp,
 };
@@ -189,7 +189,7 @@ impl Watcher {
     }
 
     async fn resolve_beyond(&mut self, stores: &impl Stores, after: Position) -> Result<(), WatchError> {
-        let (deadline, mut pause) = (stores.now() + STALL_MAX, ROUND_PAUSE);
+        let (deadline, mut backoff) = (stores.now() + STALL_MAX, Backoff::new(ROUND_PAUSE, 4 * RETRY_PAUSE));
         loop {
             let stall = match stores.timestamp().await {
                 Ok(ts) => held_back_by(self.resolve(stores, ts, deadline).await?),
@@ -198,8 +198,7 @@ impl Watcher {
             if self.resolved > after {
                 return Ok(());
             }
-            stores.sleep(pause).await;
-            pause = (2 * pause).min(4 * RETRY_PAUSE);
+            stores.sleep(backoff.pause()).await;
             // A last attempt would fail for lack of time, and hide the cause.
             if stores.now() + AWAIT_MAX >= deadline {
                 return Err(stall);

@@ -199,7 +199,7 @@ impl Etcd {
         request: Q,
     ) -> Result<A> {
         let RetryPolicy { backoffs_max, backoff_min, backoff_max, .. } = self.retry;
-        let (mut backoff, mut backoff_count) = (backoff_min, 0);
+        let (mut backoff, mut backoff_count) = (types::Backoff::new(backoff_min, backoff_max), 0);
         loop {
             let at = self.current.get();
             let cause = match self.attempt(&self.channels[at], method, request.clone()).await {
@@ -216,8 +216,8 @@ impl Etcd {
             if backoff_count == backoffs_max {
                 return Err(Error::Failed(cause));
             }
-            sleep(backoff).await;
-            (backoff, backoff_count) = ((2 * backoff).min(backoff_max), backoff_count + 1);
+            sleep(backoff.pause()).await;
+            backoff_count += 1;
         }
     }
 

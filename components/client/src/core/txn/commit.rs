@@ -10,7 +10,7 @@ use types::{
 };
 
 use super::{
-    Backoff, Cluster, CommitMode, Transaction, TxnError, TxnResult, error_of, millis, read,
+    Cluster, CommitMode, Retries, Transaction, TxnError, TxnResult, error_of, millis, read,
     resolve::{decide_by_locks, resolve},
     write, write_all,
 };
@@ -106,7 +106,7 @@ impl<C: Cluster> Transaction<C> {
     }
 
     async fn prewrite(&mut self, request: &Prewrite) -> TxnResult<Prewritten> {
-        let mut backoff = Backoff::new(&self.cluster, self.options.timeout);
+        let mut retries = Retries::new(&self.cluster, self.options.timeout);
         let mut is_first = true;
         loop {
             let (mut locks, mut least_timestamps) = (Vec::<Lock>::new(), Vec::new());
@@ -138,7 +138,7 @@ impl<C: Cluster> Transaction<C> {
             // Only the younger of two transactions waits, so that they cannot wait for each other.
             let alive = resolve(&self.cluster, locks, Timestamp::ZERO).await?.alive;
             if let Some(youngest) = alive.into_iter().max_by_key(|lock| lock.start_ts)
-                && (youngest.start_ts > self.start_ts || !backoff.pause(&self.cluster, self.start_ts).await)
+                && (youngest.start_ts > self.start_ts || !retries.pause(&self.cluster, self.start_ts).await)
             {
                 return Err(KeyError::Locked(Box::new(youngest)).into());
             }
@@ -175,7 +175,7 @@ impl<C: Cluster> Transaction<C> {
     }
 
     async fn commit_primary(&mut self, primary: &Bytes) -> TxnResult<Timestamp> {
-        let mut backoff = Backoff::new(&self.cluster, self.options.timeout);
+        let mut retries = Retries::new(&self.cluster, self.options.timeout);
         loop {
             let commit_ts = self.cluster.timestamp().await?;
             let commit = Commit { keys: vec![primary.clone()], start_ts: self.start_ts, commit_ts };
@@ -185,7 +185,7 @@ impl<C: Cluster> Transaction<C> {
                 None => return Ok(commit_ts),
                 // A reader has passed the lock meanwhile.
                 Some(error @ TxnError::Refused(KeyError::CommitTsExpired { .. })) => {
-                    if !backoff.pause(&self.cluster, self.start_ts).await {
+                    if !retries.pause(&self.cluster, self.start_ts).await {
                         return Err(error);
                     }
                 }

@@ -21,7 +21,7 @@ mod work;
 use std::time::Duration;
 
 use types::{
-    Answer, Instant, KeyRange, Outcome, Random,
+    Answer, Backoff, Instant, KeyRange, Outcome,
     txn::{Heartbeat, KeyError, Timestamp, TxnAnswer, TxnCommand, TxnOutcome, TxnQuery},
 };
 
@@ -82,9 +82,9 @@ pub enum TxnError {
 
 pub type TxnResult<T> = Result<T, TxnError>;
 
-/// Growing pauses until a deadline.
-pub(crate) struct Backoff {
-    pause: Duration,
+/// The retries of a step of a transaction, until a deadline.
+pub(crate) struct Retries {
+    backoff: Backoff,
     deadline: Instant,
 }
 
@@ -142,9 +142,9 @@ impl From<Error> for TxnError {
     }
 }
 
-impl Backoff {
-    pub(crate) fn new(cluster: &impl Cluster, time: Duration) -> Backoff {
-        Backoff { pause: BACKOFF_MIN, deadline: cluster.now() + time }
+impl Retries {
+    pub(crate) fn new(cluster: &impl Cluster, time: Duration) -> Retries {
+        Retries { backoff: Backoff::new(BACKOFF_MIN, LOCK_PAUSE_MAX), deadline: cluster.now() + time }
     }
 
     fn is_over(&self, cluster: &impl Cluster) -> bool {
@@ -156,9 +156,7 @@ impl Backoff {
         if self.is_over(cluster) {
             return false;
         }
-        let percent = 50 + Random::new(seed.0).below(51);
-        cluster.sleep(self.pause * u32::try_from(percent).unwrap_or(100) / 100).await;
-        self.pause = (self.pause * 2).min(LOCK_PAUSE_MAX);
+        cluster.sleep(self.backoff.jittered_pause(seed.0)).await;
         true
     }
 }

@@ -16,7 +16,7 @@ use types::{
     },
 };
 
-use super::{Backoff, Cluster, OTHER_KIND, TxnError, TxnResult, error_of, read, write, write_all, write_one};
+use super::{Cluster, OTHER_KIND, Retries, TxnError, TxnResult, error_of, read, write, write_all, write_one};
 use crate::limits::{PAIRS_MAX, PRIMARY_HOPS_MAX, RESOLVED_TXNS_MAX};
 
 /// The treatment of transactions that are alive.
@@ -72,9 +72,9 @@ pub async fn sweep(
         };
         // Their commit timestamps come after their prewrites.
         locks.retain(|lock| lock.kind != LockKind::Pessimistic && lock.min_commit_ts <= ts);
-        let mut backoff = Backoff::new(cluster, time);
+        let mut retries = Retries::new(cluster, time);
         while let [first, ..] = &resolve(cluster, locks.clone(), ts).await?.alive[..] {
-            if !backoff.pause(cluster, ts).await {
+            if !retries.pause(cluster, ts).await {
                 return Err(KeyError::Locked(Box::new(first.clone())).into());
             }
         }

@@ -13,7 +13,7 @@ use types::{
 };
 
 use super::{
-    Backoff, Cluster, OTHER_KIND, TxnError, TxnResult, error_of, millis, read, resolve::resolve, write_one,
+    Cluster, OTHER_KIND, Retries, TxnError, TxnResult, error_of, millis, read, resolve::resolve, write_one,
 };
 use crate::limits::{LOCK_TTL, LOCK_WAIT, PAGE_BYTES, PAIRS_MAX, REQUEST_TIMEOUT};
 
@@ -227,7 +227,7 @@ impl<C: Cluster> Transaction<C> {
     }
 
     async fn lock(&mut self, key: &Bytes) -> TxnResult<Option<Bytes>> {
-        let (is_first, backoff) = (self.locking.is_none(), Backoff::new(&self.cluster, self.options.timeout));
+        let (is_first, retries) = (self.locking.is_none(), Retries::new(&self.cluster, self.options.timeout));
         self.mutation_of(key.clone()).guard = Guard::Locked;
         loop {
             let for_update_ts = self.cluster.timestamp().await?;
@@ -256,7 +256,7 @@ impl<C: Cluster> Transaction<C> {
                 error_of(outcome)
             };
             match error {
-                _ if backoff.is_over(&self.cluster) => return Err(error),
+                _ if retries.is_over(&self.cluster) => return Err(error),
                 TxnError::Conflict(KeyError::Conflict(_)) => {}
                 // The store has waited already.
                 TxnError::Conflict(KeyError::Locked(lock)) => {
@@ -287,7 +287,7 @@ impl<C: Cluster> Transaction<C> {
 
     /// Returns the values of keys that a read has found, some of them behind locks.
     async fn settle(&mut self, mut found: Vec<(Bytes, KeyState)>) -> TxnResult<BTreeMap<Bytes, Bytes>> {
-        let (mut values, mut backoff) = (BTreeMap::new(), Backoff::new(&self.cluster, self.options.timeout));
+        let (mut values, mut retries) = (BTreeMap::new(), Retries::new(&self.cluster, self.options.timeout));
         loop {
             let mut locks = Vec::new();
             for (key, found) in found.drain(..) {
@@ -300,7 +300,7 @@ impl<C: Cluster> Transaction<C> {
             let keys = locks.iter().map(|lock| lock.key.clone()).collect();
             let resolved = resolve(&self.cluster, locks, self.start_ts).await?;
             self.passed.extend(resolved.passable);
-            if !resolved.alive.is_empty() && !backoff.pause(&self.cluster, self.start_ts).await {
+            if !resolved.alive.is_empty() && !retries.pause(&self.cluster, self.start_ts).await {
                 return Err(KeyError::Locked(Box::new(first)).into());
             }
             found = self.find(keys).await?;
