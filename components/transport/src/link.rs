@@ -1,7 +1,8 @@
 //! The task behind one lane to one other store. It connects, opens the lane, sends, and begins anew after a failure.
 
 use std::{
-    hash::{BuildHasher, Hasher, RandomState},
+    hash::{BuildHasher, RandomState},
+    mem,
     sync::Arc,
     time::Duration,
 };
@@ -17,7 +18,7 @@ use tokio::{
     time::{sleep, timeout},
 };
 use tonic::{Code, Request, Status, transport::Channel};
-use types::StoreId;
+use types::{Backoff, StoreId};
 
 use crate::{
     frames::{FrameMaker, Window},
@@ -27,6 +28,8 @@ use crate::{
     queue::LaneQueue,
     transport::Shared,
 };
+
+const BACKOFF: Backoff = Backoff::new(BACKOFF_MIN, BACKOFF_MAX);
 
 /// Opens an HTTP/2 connection to `host:port`. Its streams may have `window_bytes` in flight.
 pub async fn dial(
@@ -74,7 +77,7 @@ enum End {
 impl Link {
     /// Runs until the store is forgotten.
     pub(crate) async fn run(mut self) {
-        let mut backoff = Backoff::new();
+        let (mut backoff, mut was_refused) = (BACKOFF, false);
         loop {
             let address = self.address.borrow_and_update().clone();
             self.signs.mark_unchanged();
@@ -83,12 +86,12 @@ impl Link {
                 return;
             }
             self.queue.on_down();
-            let pause = self.on_end(&address, end, &mut backoff);
+            let pause = self.on_end(&address, end, &mut backoff, &mut was_refused);
             // If the store has a new address, or has just been heard, the next attempt follows at once.
             tokio::select! {
                 () = sleep(pause) => {}
                 _ = self.address.changed() => {}
-                Ok(()) = self.signs.changed() => backoff.reset(),
+                Ok(()) = self.signs.changed() => backoff = BACKOFF,
             }
         }
     }
@@ -160,8 +163,9 @@ impl Link {
         }
     }
 
-    /// Reports the end of a connection to the store, and returns the pause before the next attempt.
-    fn on_end(&self, address: &str, end: End, backoff: &mut Backoff) -> Duration {
+    /// Reports the end of a connection to the store, and returns the pause before the next attempt. Only the first refusal
+    /// since the lane was open is a warning.
+    fn on_end(&self, address: &str, end: End, backoff: &mut Backoff, was_refused: &mut bool) -> Duration {
         let (how, was_open) = match &end {
             End::Moved => return Duration::ZERO,
             End::NotOpened(error) if error.is_refused() => (Unreachable::Refused, false),
@@ -184,7 +188,7 @@ impl Link {
                 self.shared.membership.on_twin();
             }
             End::Broken { status, .. } if is_refusal(status) => {
-                if backoff.is_first_refusal() {
+                if !mem::replace(was_refused, true) {
                     tracing::warn!(
                         store = self.to.0,
                         lane,
@@ -198,7 +202,7 @@ impl Link {
                 tracing::debug!(store = self.to.0, lane, address, reason = status.message(), "lane broke");
             }
             End::NotOpened(error) if error.is_of_tls() => {
-                if backoff.is_first_refusal() {
+                if !mem::replace(was_refused, true) {
                     tracing::warn!(store = self.to.0, lane, %error, "lane refused");
                 }
             }
@@ -208,10 +212,11 @@ impl Link {
         self.shared.on_unreachable(self.to, how);
         if was_open {
             // The next attempt shows at once whether the other store is still there.
-            *backoff = Backoff::new();
+            (*backoff, *was_refused) = (BACKOFF, false);
             return Duration::ZERO;
         }
-        backoff.next()
+        // The operating system provides the keys of a hasher, so the lanes of many stores do not retry in step.
+        backoff.jittered_pause(RandomState::new().hash_one(()))
     }
 }
 
@@ -221,51 +226,4 @@ fn is_refusal(status: &Status) -> bool {
         status.code(),
         Code::FailedPrecondition | Code::InvalidArgument | Code::Unauthenticated | Code::PermissionDenied
     )
-}
-
-/// The pause between attempts. It doubles each time, with jitter, so that the lanes of many stores do not retry in
-/// step.
-struct Backoff {
-    attempt_count: u32,
-    was_refused: bool,
-}
-
-impl Backoff {
-    fn new() -> Backoff {
-        Backoff { attempt_count: 0, was_refused: false }
-    }
-
-    fn reset(&mut self) {
-        self.attempt_count = 0;
-    }
-
-    /// Notes a refusal. Returns true for the first one since the lane was open.
-    fn is_first_refusal(&mut self) -> bool {
-        !std::mem::replace(&mut self.was_refused, true)
-    }
-
-    fn next(&mut self) -> Duration {
-        let pause = BACKOFF_MIN.saturating_mul(1 << self.attempt_count.min(16)).min(BACKOFF_MAX);
-        self.attempt_count = self.attempt_count.saturating_add(1);
-        // Half of the pause is random. The random number comes from a hasher, whose keys the operating system provides.
-        let random = RandomState::new().build_hasher().finish();
-        pause / 2 + pause.mul_f64(random as f64 / u64::MAX as f64 / 2.0)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn pauses_double_up_to_the_longest_and_begin_anew_after_a_success() {
-        let mut backoff = Backoff::new();
-        let pauses: Vec<_> = (0..10).map(|_| backoff.next()).collect();
-        for (at, pause) in pauses.iter().enumerate() {
-            let full = BACKOFF_MIN.saturating_mul(1 << at).min(BACKOFF_MAX);
-            assert!(*pause >= full / 2 && *pause <= full, "{pause:?} at {at}");
-        }
-        backoff.reset();
-        assert!(backoff.next() <= BACKOFF_MIN);
-    }
 }
