@@ -38,7 +38,7 @@ use self::{
     reports::Reports,
     routes::Routes,
     split_state::Splits,
-    timing::Backoff,
+    timing::Refusals,
     traffic::Gauge,
 };
 pub(crate) use self::{split_state::SplitKeysAnswer, traffic::Requests};
@@ -145,7 +145,7 @@ pub(crate) struct Agent {
     /// By request id.
     pending_calls: BTreeMap<u64, PendingCall>,
     /// One for all calls to the placement leader, because a caller that has failed makes a new call at once.
-    call_backoff: Backoff,
+    call_backoff: Refusals,
     reports: Reports,
     routes: Routes,
     splits: Splits,
@@ -184,7 +184,7 @@ impl Agent {
             book_hash: hash_book(stores.values()),
             stores,
             pending_calls: BTreeMap::new(),
-            call_backoff: Backoff::default(),
+            call_backoff: Refusals::default(),
             reports: Reports::default(),
             routes: Routes::default(),
             splits: Splits::default(),

@@ -15,7 +15,7 @@ use types::{Digest, Instant, KeyRange, LeaderReport, PeerId, Region, RegionId, T
 
 use super::{
     Locals,
-    timing::{Backoff, Timing, transfer_time},
+    timing::{Refusals, Timing, transfer_time},
 };
 use crate::core::{
     api::protocol::{ReportAnswer, StoreReport},
@@ -50,7 +50,7 @@ pub(super) struct Reports {
     sent_at: BTreeMap<u64, Instant>,
     /// The time that the last answer took, also if it came too late.
     round_trip: Duration,
-    backoff: Backoff,
+    backoff: Refusals,
     heartbeat_at: Instant,
 }
 

@@ -71,7 +71,7 @@ impl Timing {
         self.pause_for(now, CALL_RETRY_AFTER, failure);
     }
 
-    /// As [`Timing::pause`], with the pause that a [`Backoff`] has chosen.
+    /// As [`Timing::pause`], with the pause that a [`Refusals`] has chosen.
     pub(super) fn pause_for(&mut self, now: Instant, pause: Duration, failure: Option<Error>) {
         self.retry(now + pause);
         self.failure = failure.or_else(|| self.failure.take());
@@ -101,11 +101,11 @@ impl Timing {
 /// Chooses the pause after a refusal by placement. Refusals that outlast an election may go on for hours, so the retries slow down.
 /// Only an answer ends that: behind broken links, one leader after the other is elected and never serves.
 #[derive(Debug, Default)]
-pub(super) struct Backoff {
+pub(super) struct Refusals {
     refused_since: Option<Instant>,
 }
 
-impl Backoff {
+impl Refusals {
     /// Notes a refusal, and returns the pause before the next attempt.
     pub(super) fn on_refused(&mut self, now: Instant) -> Duration {
         let is_lasting = now.since(*self.refused_since.get_or_insert(now)) >= CALL_DEADLINE;
