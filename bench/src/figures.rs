@@ -1,4 +1,4 @@
-//! Numbers, words and tables as reports print them.
+//! Numbers as reports print them.
 
 /// Returns a count as a float.
 #[expect(clippy::cast_precision_loss, reason = "numbers of requests and bytes are far below 2^53")]
@@ -58,48 +58,6 @@ pub(crate) fn or_dash(figure: Option<f64>, format: impl Fn(f64) -> String) -> St
     figure.map_or_else(|| "-".to_owned(), format)
 }
 
-/// Returns a word as a shell takes it.
-pub(crate) fn quoted(word: &str) -> String {
-    let is_plain =
-        !word.is_empty() && word.chars().all(|it| it.is_ascii_alphanumeric() || "%+,-./:=_".contains(it));
-    if is_plain { word.to_owned() } else { format!("'{}'", word.replace('\'', r"'\''")) }
-}
-
-/// Rows of text below their headers.
-pub(crate) struct Table {
-    pub(crate) headers: Vec<String>,
-    pub(crate) rows: Vec<Vec<String>>,
-    /// The columns that hold words, and so are aligned to the left.
-    pub(crate) word_columns: Vec<usize>,
-}
-
-impl Table {
-    pub(crate) fn new<const N: usize>(
-        headers: [&str; N],
-        word_columns: &[usize],
-        rows: impl IntoIterator<Item = [String; N]>,
-    ) -> Table {
-        Table {
-            headers: headers.map(str::to_owned).into(),
-            rows: rows.into_iter().map(Vec::from).collect(),
-            word_columns: word_columns.to_vec(),
-        }
-    }
-
-    /// Returns the lines for a terminal.
-    pub(crate) fn lines(&self) -> Vec<String> {
-        let rows = || std::iter::once(&self.headers).chain(&self.rows);
-        let width = |column: usize| rows().map(|row| row[column].chars().count()).max().unwrap_or(0);
-        let widths: Vec<_> = (0..self.headers.len()).map(width).collect();
-        let cell = |(column, text): (usize, &String)| {
-            let padding = " ".repeat(widths[column] - text.chars().count());
-            if self.word_columns.contains(&column) { format!("{text}{padding}") } else { padding + text }
-        };
-        let line = |row: &Vec<String>| row.iter().enumerate().map(cell).collect::<Vec<_>>().join("  ");
-        rows().map(|row| line(row).trim_end().to_owned()).collect()
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -123,14 +81,5 @@ mod tests {
     #[test]
     fn the_median_of_an_even_number_lies_between_two() {
         assert_eq!([median([]), median([3.0, 1.0, 9.0]), median([4.0, 1.0])], [None, Some(3.0), Some(2.5)]);
-    }
-
-    #[test]
-    fn words_stand_left_and_numbers_right() {
-        let rows = [["put", "1µs"], ["update", "12.3ms"]].map(|row| row.map(str::to_owned));
-        assert_eq!(
-            Table::new(["", "p50"], &[0], rows).lines(),
-            ["           p50", "put        1µs", "update  12.3ms"]
-        );
     }
 }

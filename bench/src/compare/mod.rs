@@ -4,13 +4,17 @@
 
 mod noise;
 
-use ctl::{Code, Failure};
+use ctl::{
+    Cell, Code,
+    Column::{Left, Right},
+    Failure, Table,
+};
 use serde::Serialize;
 
 use self::noise::Figure;
 use crate::{
     document::{Document, Labelled},
-    figures::{Table, rounded, short},
+    figures::{rounded, short},
     report::{Report, Setting, Status, differences},
 };
 
@@ -145,20 +149,21 @@ impl Comparison {
                 format!("{noise:.0} %"),
                 change.verdict().to_owned(),
             ]
+            .map(Cell::from)
         };
         let head = format!(
             "{}: {} {:+.1} %, with a noise of {:.0} %",
             self.verdict, self.judged_by, self.change_percent, self.noise_percent
         );
-        let table =
-            Table::new(["", "before", "after", "change", "noise", ""], &[0, 5], self.changes.iter().map(row));
+        let columns = [Left(""), Right("before"), Right("after"), Right("change"), Right("noise"), Left("")];
+        let table = Table::new(columns, self.changes.iter().map(row));
         let mut remarks: Vec<_> =
             self.differences.iter().map(|setting| format!("differs in {}", describe(setting))).collect();
         remarks.extend(self.warnings.iter().cloned());
         if self.verdict == NOISE && self.run_counts.contains(&1) {
             remarks.push("To see a smaller change, measure both with --runs 5".to_owned());
         }
-        [head, table.lines().join("\n"), remarks.join("\n")].join("\n\n").trim_end().to_owned()
+        [head, table.to_string(), remarks.join("\n")].join("\n\n").trim_end().to_owned()
     }
 }
 

@@ -2,12 +2,17 @@
 
 use anyhow::Result;
 use chart::colour;
+use ctl::{
+    Cell,
+    Column::{Left, Right},
+    Table,
+};
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 
 use super::plots::{self, Run};
 use crate::{
     document::Labelled,
-    figures::{Table, or_dash, rounded, short, size},
+    figures::{or_dash, rounded, short, size},
     report::{Setting, Status},
     sweep::Sweep,
 };
@@ -130,27 +135,30 @@ fn cost_table(runs: &[Run<'_>]) -> Table {
             disk,
             pending,
         ]
+        .map(Cell::from)
     };
-    let headers = [
-        "run",
-        "CPU per request",
-        "written per request",
-        "read per request",
-        "written per byte",
-        "peak memory",
-        "on disk",
-        "pending compactions",
+    let columns = [
+        Left("run"),
+        Right("CPU per request"),
+        Right("written per request"),
+        Right("read per request"),
+        Right("written per byte"),
+        Right("peak memory"),
+        Right("on disk"),
+        Right("pending compactions"),
     ];
-    Table::new(headers, &[0], runs.iter().map(row))
+    Table::new(columns, runs.iter().map(row))
 }
 
 fn details((label, run): &Run<'_>) -> Markup {
     let mut faults = run.fault_table();
     for (number, row) in (1..).zip(&mut faults.rows) {
-        row[1] = format!("{number}. {}", row[1]);
+        row[1] = format!("{number}. {}", row[1].text()).into();
     }
-    let events =
-        run.events.iter().map(|it| [format!("{:.1}s", run.since_warmup(it.at_seconds)), it.text.clone()]);
+    let events = run
+        .events
+        .iter()
+        .map(|it| [format!("{:.1}s", run.since_warmup(it.at_seconds)), it.text.clone()].map(Cell::from));
     html! {
         h3 { (label) ": " (run.verdict.status().to_string()) }
         ul {
@@ -163,7 +171,7 @@ fn details((label, run): &Run<'_>) -> Markup {
         @if !run.events.is_empty() {
             details {
                 summary { (ctl::counted(run.events.len() as u64, "event")) }
-                (table(&Table::new(["at", "event"], &[1], events)))
+                (table(&Table::new([Right("at"), Left("event")], events)))
             }
         }
     }
@@ -193,12 +201,11 @@ fn settings(runs: &[Run<'_>]) -> Markup {
 }
 
 fn table(table: &Table) -> Markup {
-    let has_words = |column: usize| table.word_columns.contains(&column);
     html! {
         table {
-            tr { @for (column, header) in table.headers.iter().enumerate() { th.words[has_words(column)] { (header) } } }
+            tr { @for column in &table.columns { th.words[matches!(column, Left(_))] { (column.name()) } } }
             @for row in &table.rows {
-                tr { @for (column, cell) in row.iter().enumerate() { td.words[has_words(column)] { (cell) } } }
+                tr { @for (column, cell) in table.columns.iter().zip(row) { td.words[matches!(column, Left(_))] { (cell.text()) } } }
             }
         }
     }

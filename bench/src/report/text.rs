@@ -1,12 +1,16 @@
 //! A report for people.
 
-use ctl::{count, counted};
+use ctl::{
+    Cell,
+    Column::{Left, Right},
+    Table, count, counted,
+};
 
 use super::{Report, Requests};
 use crate::{
     costs::Resources,
     fault::Impact,
-    figures::{Table, float, or_dash, quoted, rounded, short, size, whole},
+    figures::{float, or_dash, rounded, short, size, whole},
     record::Percentiles,
 };
 
@@ -35,7 +39,7 @@ impl Report {
         let mut blocks = vec![self.heading()];
         blocks.extend(self.ops.iter().map(|(name, requests)| requests.lines(name)));
         if !self.faults.is_empty() {
-            blocks.push(self.fault_table().lines());
+            blocks.push(vec![self.fault_table().to_string()]);
         }
         let client = format!(
             "{:.2} cores, {:.1} µs of CPU per request",
@@ -94,7 +98,7 @@ impl Report {
 
     /// Returns the command of the run, for a shell.
     pub(crate) fn command(&self) -> String {
-        let words = self.meta.argv.iter().skip(1).map(|word| quoted(word));
+        let words = self.meta.argv.iter().skip(1).map(|word| ctl::shell_word(word));
         std::iter::once("sheaf".to_owned()).chain(words).collect::<Vec<_>>().join(" ")
     }
 
@@ -121,10 +125,19 @@ impl Report {
                 or_dash(fault.p99_max_seconds, short),
                 or_dash(fault.recovery_seconds, |seconds| format!("{seconds:.1}s")),
             ]
+            .map(Cell::from)
         };
-        let headers =
-            ["at", "fault", "took", "outage", "failed", "undetermined", "worst p99", "normal after"];
-        Table::new(headers, &[1], self.faults.iter().map(row))
+        let columns = [
+            Right("at"),
+            Left("fault"),
+            Right("took"),
+            Right("outage"),
+            Right("failed"),
+            Right("undetermined"),
+            Right("worst p99"),
+            Right("normal after"),
+        ];
+        Table::new(columns, self.faults.iter().map(row))
     }
 
     fn counter_lines(&self) -> Vec<String> {
@@ -255,11 +268,23 @@ impl Requests {
                 p9999,
                 short(it.max_seconds),
             ]
+            .map(Cell::from)
         };
         let rows = [("response", &self.response), ("service", &self.service)].into_iter();
         let rows = rows.filter_map(|(label, percentiles)| Some((label, percentiles.as_ref()?))).map(row);
-        let table =
-            Table::new(["", "mean", "p50", "p90", "p95", "p99", "p99.9", "p99.99", "max"], &[0], rows);
-        std::iter::once(sums).chain(table.lines()).collect()
+        let columns = [
+            Left(""),
+            Right("mean"),
+            Right("p50"),
+            Right("p90"),
+            Right("p95"),
+            Right("p99"),
+            Right("p99.9"),
+            Right("p99.99"),
+            Right("max"),
+        ];
+        std::iter::once(sums)
+            .chain(Table::new(columns, rows).to_string().lines().map(str::to_owned))
+            .collect()
     }
 }

@@ -4,7 +4,6 @@ use client::ReadFrom;
 
 use crate::{
     fault::Step,
-    figures::quoted,
     load::Load,
     system::System,
     workload::{Distribution, Workload},
@@ -44,7 +43,7 @@ impl Plan {
         let workload = &self.workload;
         let is_written = workload.mix.read_fraction < 1.0 || self.has_preload;
         let prefix = &workload.prefix;
-        let quoted = quoted(prefix);
+        let quoted = ctl::shell_word(prefix);
         let removal = match system {
             _ if prefix.is_empty() => "without a prefix, no command tells them from yours".to_owned(),
             System::Etcd => format!("to remove them: etcdctl del --prefix -- {quoted}"),

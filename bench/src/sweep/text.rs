@@ -1,10 +1,14 @@
 //! A sweep for people.
 
-use clap::ValueEnum;
+use ctl::{
+    Cell,
+    Column::{Left, Right},
+    Table,
+};
 
 use super::{Axis, Point, Spread, Sweep};
 use crate::{
-    figures::{Table, float, rounded, short, whole},
+    figures::{float, rounded, short, whole},
     report::{Report, Status},
 };
 
@@ -13,8 +17,13 @@ const BAR_LEN_MAX: u64 = 24;
 
 impl Axis {
     /// Returns the word for `--over`, which is also the name of the setting's flag.
-    pub(crate) fn word(self) -> String {
-        self.to_possible_value().map(|value| value.get_name().to_owned()).unwrap_or_default()
+    pub(crate) fn word(self) -> &'static str {
+        match self {
+            Axis::Rate => "rate",
+            Axis::Concurrency => "concurrency",
+            Axis::ValueSize => "value-size",
+            Axis::Regions => "regions",
+        }
     }
 
     /// Returns the setting with a value, such as `rate 2,000`.
@@ -30,14 +39,13 @@ impl Sweep {
         let p99s = || self.points.iter().map(|point| point.p99_seconds.map_or(f64::NAN, |p99| p99.median));
         let (base, top) = (p99s().fold(f64::NAN, f64::min) / 2.0, p99s().fold(f64::NAN, f64::max));
         if self.points.len() > 1 {
-            table.word_columns.push(table.headers.len());
-            table.headers.push("p99, logarithmic".to_owned());
+            table.columns.push(Left("p99, logarithmic"));
             for (row, p99) in table.rows.iter_mut().zip(p99s()) {
                 let len = whole(float(BAR_LEN_MAX) * (p99 / base).ln() / (top / base).ln()).min(BAR_LEN_MAX);
-                row.push((0..len).map(|_| '█').collect());
+                row.push((0..len).map(|_| '█').collect::<String>().into());
             }
         }
-        [self.heading(), table.lines(), self.conclusions()].map(|lines| lines.join("\n")).join("\n\n")
+        [self.heading().join("\n"), table.to_string(), self.conclusions().join("\n")].join("\n\n")
     }
 
     /// Returns the lines that say what was measured, where and when.
@@ -67,13 +75,19 @@ impl Sweep {
                 cell(point.messages_per_op, |count| format!("{count:.2}")),
                 format!("{}{remark}", point.status),
             ]
+            .map(Cell::from)
         };
-        let first = self.over.map_or_else(|| "runs".to_owned(), Axis::word);
-        Table::new(
-            [&first, "ops/s", "p50", "p99", "CPU per request", "messages", "verdict"],
-            &[6],
-            self.points.iter().map(row),
-        )
+        let first = Right(self.over.map_or("runs", Axis::word));
+        let columns = [
+            first,
+            Right("ops/s"),
+            Right("p50"),
+            Right("p99"),
+            Right("CPU per request"),
+            Right("messages"),
+            Left("verdict"),
+        ];
+        Table::new(columns, self.points.iter().map(row))
     }
 
     /// Returns the answer of the sweep, and the findings of its runs.

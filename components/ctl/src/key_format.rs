@@ -73,6 +73,14 @@ pub(crate) fn shell_quoted(text: &str) -> String {
     format!("'{}'", text.replace('\'', r"'\''"))
 }
 
+/// Returns a word as a shell takes it, in quotes only if it needs them.
+#[must_use]
+pub fn shell_word(word: &str) -> String {
+    let is_plain =
+        !word.is_empty() && word.chars().all(|it| it.is_alphanumeric() || "%+,-./:=_".contains(it));
+    if is_plain { word.to_owned() } else { shell_quoted(word) }
+}
+
 impl RangeArgs {
     /// Returns the range; all keys, if nothing was named.
     pub(crate) fn range(&self, format: KeyFormat) -> Result<KeyRange, String> {

@@ -77,10 +77,12 @@ pub use self::{
     identity::check_cluster,
     init::{Keys, init},
     key::{delete_prefix, delete_prefix_in, restore_keys},
+    key_format::shell_word,
     keyspace_args::KeyspaceArgs,
     moment::Moment,
     output::Output,
     print::{print_error, print_line},
+    table::{Cell, Column, Table},
     units::{count, counted, size},
 };
 

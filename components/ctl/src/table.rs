@@ -6,13 +6,13 @@ use crate::{Code, Failure, Result, moment::Moment, units};
 
 /// Rows below a header, with columns as wide as their widest cell.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Table {
-    columns: Vec<Column>,
-    rows: Vec<Vec<Cell>>,
+pub struct Table {
+    pub columns: Vec<Column>,
+    pub rows: Vec<Vec<Cell>>,
 }
 
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Column {
+pub enum Column {
     /// Words and ids.
     Left(&'static str),
     /// Amounts.
@@ -23,7 +23,7 @@ pub(crate) enum Column {
 
 /// A text, with the number by which it is sorted.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Cell {
+pub struct Cell {
     number: Option<u128>,
     text: String,
 }
@@ -49,10 +49,7 @@ impl Shape {
 }
 
 impl Table {
-    pub(crate) fn new<const N: usize>(
-        columns: [Column; N],
-        rows: impl IntoIterator<Item = [Cell; N]>,
-    ) -> Table {
+    pub fn new<const N: usize>(columns: [Column; N], rows: impl IntoIterator<Item = [Cell; N]>) -> Table {
         Table { columns: columns.into(), rows: rows.into_iter().map(Vec::from).collect() }
     }
 
@@ -106,8 +103,9 @@ impl Table {
             .collect();
         let line = |row: &Vec<Cell>| {
             let cells = places.iter().zip(&widths).map(|(at, width)| {
-                // A script counts the fields of a line, so only the last one may be blank.
-                let is_gap = row[*at].text.is_empty() && places.last() != Some(at);
+                // A script counts the fields of a line, so only the last one may be blank, and one of a column without a name.
+                let may_be_blank = places.last() == Some(at) || self.columns[*at].name().is_empty();
+                let is_gap = row[*at].text.is_empty() && !may_be_blank;
                 let text = if is_gap { "-" } else { &row[*at].text };
                 let gap = " ".repeat(width - text.chars().count());
                 if matches!(self.columns[*at], Column::Right(_)) {
@@ -129,7 +127,8 @@ impl fmt::Display for Table {
 }
 
 impl Column {
-    fn name(self) -> &'static str {
+    #[must_use]
+    pub fn name(self) -> &'static str {
         match self {
             Column::Left(name) | Column::Right(name) | Column::Wide(name) => name,
         }
@@ -137,6 +136,11 @@ impl Column {
 }
 
 impl Cell {
+    #[must_use]
+    pub fn text(&self) -> &str {
+        &self.text
+    }
+
     pub(crate) fn new(number: impl Into<u128>, text: String) -> Cell {
         Cell { number: Some(number.into()), text }
     }

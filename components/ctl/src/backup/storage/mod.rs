@@ -23,7 +23,7 @@ use rustix::{
     process::{geteuid, umask},
 };
 
-use crate::{Code, Failure, Result, key_format::shell_quoted, print_error};
+use crate::{Code, Failure, Result, print_error, shell_word};
 
 /// The place of a repository.
 #[derive(Debug, clap::Args)]
@@ -149,11 +149,6 @@ fn is_refusal(error: &object_store::Error) -> bool {
         || causes.any(|it| {
             it.downcast_ref::<io::Error>().is_some_and(|it| it.kind() == io::ErrorKind::PermissionDenied)
         })
-}
-
-fn shell_word(text: &str) -> String {
-    let is_plain = text.chars().all(|letter| letter.is_alphanumeric() || "/:._-".contains(letter));
-    if is_plain { text.to_owned() } else { shell_quoted(text) }
 }
 
 impl Storage {
