@@ -63,10 +63,10 @@ const FRAME_BYTES_MAX: u32 = 256 << 10;
 /// The most bytes that a stream may have written and not sent.
 const SEND_BUFFER_BYTES: usize = 2 << 20;
 
-/// The time after which a silent connection is probed ...
+/// The time after which a silent connection is probed.
 const PING_INTERVAL: Duration = Duration::from_secs(20);
 
-/// ... and the longest wait for its answer. Then it is closed.
+/// The longest wait for the answer to a probe. Then the connection is closed.
 const PING_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The longest time for the head of an HTTP/1.1 request.

@@ -46,9 +46,9 @@ pub(super) struct ArrivingBody<B> {
     messages: Messages,
     cursor: Cursor,
     held: HeldBytes,
-    /// Of these, bytes of the message that is arriving ...
+    /// The held bytes of the message that is arriving.
     current_bytes: usize,
-    /// ... and bytes of messages that the service has taken since its last request for more.
+    /// The held bytes of messages that the service has taken since its last request for more.
     taken_bytes: usize,
     kept: Option<Kept>,
     deadline: Option<Pin<Box<Sleep>>>,
@@ -72,9 +72,9 @@ enum Kept {
 struct Cursor {
     prefix: [u8; PREFIX_BYTES],
     prefix_bytes: usize,
-    /// Bytes of the message, once its prefix is there ...
+    /// The bytes of the message, once its prefix is there.
     message_bytes: usize,
-    /// ... and how many of them have not come.
+    /// The bytes of the message that have not come yet.
     missing_bytes: usize,
 }
 

@@ -96,16 +96,16 @@ pub(crate) const FENCE_REPORT_INTERVAL: Duration = Duration::from_secs(10);
 /// The longest wait for the next fence of those that a store has begun.
 pub(crate) const FENCE_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The watches that one store serves: one for each such part of `memory_limit`, within these bounds ...
+/// The watches that one store serves: one for each such part of `memory_limit`, within these bounds.
 pub(crate) const LEDGER_BYTES_PER_WATCH: u64 = 128 << 10;
 pub(crate) const WATCHES_MIN: u64 = 1_024;
 pub(crate) const WATCHES_MAX: u64 = 4_096;
-/// ... and the part of them that one certificate name or, without TLS, one host may have.
+/// The part of a store's watches that one certificate name or, without TLS, one host may have.
 pub(crate) const CALLER_WATCHES_PART: u64 = 4;
 
-/// The watches that gather a page at a time ...
+/// The watches that gather a page at a time.
 pub(crate) const WATCH_PAGES_MAX: usize = 8;
-/// ... and the page that they gather even without a reservation, so that full answers of scans stop no watch.
+/// The page that a watch gathers even without a reservation, so that full answers of scans stop no watch.
 pub(crate) const WATCH_PAGE_BYTES_MIN: usize = 16 << 10;
 
 /// The part of `memory_limit` that all watches divide evenly for their unsent responses. Larger responses have up to four times

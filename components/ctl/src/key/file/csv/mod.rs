@@ -29,9 +29,9 @@ pub(super) struct CsvReader {
     header: Header,
     /// The number of cells in the last row of data.
     last_width: Option<usize>,
-    /// True after an empty value in quotes ...
+    /// True after an empty value in quotes.
     has_quoted_empty: bool,
-    /// ... and the line of the first one without them.
+    /// The line of the first empty value without quotes.
     bare_empty_line: Option<u64>,
 }
 
