@@ -178,7 +178,7 @@ pub(super) fn by_setting(sweeps: &[(&str, &Sweep)], first_colour: usize) -> Vec<
         let x = Scale { name, is_logarithmic: axis != Axis::Rate, format: rounded };
         charts.extend(figures.map(|(suffix, title, y, curve)| {
             (
-                axis.word() + suffix,
+                format!("{}{suffix}", axis.word()),
                 format!("{title} by {name}"),
                 sweep_chart(sweeps, first_colour, (x, y), Some(axis), &[curve]),
             )

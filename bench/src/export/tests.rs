@@ -48,11 +48,10 @@ fn a_second_without_a_success_has_no_latency_in_csv() {
 
 #[test]
 fn the_log_has_the_histogram_of_each_second_under_the_tag_of_its_run() {
-    let bytes =
-        histograms::log(&[labelled("a\nb", &[(100, 2), (300, 1)]), labelled("c", &[(7, 1)])]).unwrap();
+    let bytes = histogram_log(&[labelled("a\nb", &[(100, 2), (300, 1)]), labelled("c", &[(7, 1)])]).unwrap();
     let intervals = IntervalLogIterator::new(&bytes).map(|entry| {
         let LogEntry::Interval(interval) = entry.unwrap() else { panic!("another entry") };
-        let count = histograms::decode(interval.encoded_histogram()).unwrap().len();
+        let count = decode_histogram(interval.encoded_histogram()).unwrap().len();
         (interval.tag().unwrap().as_str(), interval.start_timestamp().as_secs(), count, interval.max())
     });
     assert_eq!(
@@ -112,8 +111,8 @@ fn the_picture_of_a_sweep_shows_the_costs_of_a_request() {
         points,
     };
     let documents = [Labelled { label: HOSTILE.to_owned(), document: Document::Sweep(sweep) }];
-    let picture = String::from_utf8(picture::picture(&documents).unwrap()).unwrap();
+    let picture = String::from_utf8(super::picture(&documents).unwrap()).unwrap();
     assert!(picture.contains("messages: 6 at 1,000") && picture.contains("CPU per request"), "{picture}");
     assert!(!picture.contains("<script") && !picture.contains('\u{1b}'));
-    assert!(picture::picture(&[labelled("a", &[(100, 2)])]).is_err());
+    assert!(super::picture(&[labelled("a", &[(100, 2)])]).is_err());
 }

@@ -1,11 +1,11 @@
 //! The two kinds of load. In a closed loop, each of N workers sends a request when its last one has ended. In an
 //! open loop, requests are due at a fixed rate, whether or not earlier ones have ended.
 
-mod backlog;
 mod request;
 
 use std::{
     cell::{Cell, RefCell},
+    ops::Range,
     pin::pin,
     rc::Rc,
     sync::{
@@ -22,9 +22,9 @@ use tokio::{
     time::{Instant, MissedTickBehavior, interval_at, sleep_until},
 };
 
-use self::backlog::Backlog;
 use crate::{
-    limits::{DRAIN_MAX, PACER_TICK_MAX, PACER_TICK_MIN},
+    figures::{float, whole},
+    limits::{BACKLOG_SHARE_MIN, BACKLOG_TIME_MIN, DRAIN_MAX, PACER_TICK_MAX, PACER_TICK_MIN, RAMP_UP},
     record::{Ended, Recorder, Second},
     target::Target,
     workload::{Generator, Request},
@@ -373,6 +373,34 @@ impl Pacer {
 impl Drop for Pacer {
     fn drop(&mut self) {
         self.is_stopped.store(true, Ordering::Relaxed);
+    }
+}
+
+/// The backlog of an open loop: the requests that are due and have not ended, whether or not they were sent.
+struct Backlog {
+    per_second: f64,
+    /// The time in which as many requests should end as become due.
+    steady: Range<Duration>,
+    ended_count: Cell<u64>,
+}
+
+impl Backlog {
+    fn new(schedule: &Schedule, warmup: Duration) -> Backlog {
+        let steady = warmup.max(RAMP_UP.min(schedule.end / 2))..schedule.end;
+        Backlog { per_second: schedule.per_second, steady, ended_count: Cell::new(0) }
+    }
+
+    fn on_ended(&self, now: Duration) {
+        self.ended_count.update(|count| count + u64::from(self.steady.contains(&now)));
+    }
+
+    /// Returns the requests by which it has grown in a whole run; zero if that is noise.
+    fn growth(&self) -> u64 {
+        let due_count = self.per_second * self.steady.end.saturating_sub(self.steady.start).as_secs_f64();
+        let growth = due_count - float(self.ended_count.get());
+        let noise =
+            1.0 + (self.per_second * BACKLOG_TIME_MIN.as_secs_f64()).max(due_count * BACKLOG_SHARE_MIN);
+        if growth > noise { whole(growth) } else { 0 }
     }
 }
 

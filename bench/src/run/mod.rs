@@ -1,7 +1,6 @@
 //! One run: its cluster, split and preload; the load with its faults; the check of its answers; and the report on them.
 
 mod plan;
-mod preload;
 mod regions;
 
 use std::time::Duration;
@@ -10,11 +9,10 @@ use anyhow::{Context, Result, bail};
 use bytes::Bytes;
 use client::{Client, SessionOptions};
 use ctl::{Code, Failure, Moment};
-use futures::future::OptionFuture;
+use futures::{StreamExt, future::OptionFuture, stream};
 use tokio::time::Instant;
 
 pub(crate) use self::plan::Plan;
-use self::preload::preload;
 use crate::{
     bank::Auditor,
     cluster::{Cluster, Description},
@@ -22,6 +20,7 @@ use crate::{
     fault::{self, Injector},
     figures::float,
     host::{self, FsyncProbe, Host},
+    limits::{BULK_CONCURRENCY, PRELOAD_SORTED_KEYS},
     live::Live,
     load::{self, Outcome, Pace},
     report::{self, ClientUse, Event, Facts, Meta, Phase, Report, SCHEMA},
@@ -29,7 +28,7 @@ use crate::{
     target::{Driver, Target},
     verify::Recording,
     wait::Interrupts,
-    workload::Generator,
+    workload::{Generator, Workload},
 };
 
 /// A cluster in which the load can begin.
@@ -254,4 +253,21 @@ fn client_settings(plan: &Plan, description: &Description, cluster: &Cluster) ->
         plan.is_verified.then(|| "verified".to_owned()),
     ];
     settings.into_iter().flatten().collect()
+}
+
+/// Writes every key once.
+async fn preload(target: &impl Target, workload: &Workload) -> Result<()> {
+    let (mut generator, mut numbers) =
+        (Generator::new(workload.clone(), Vec::new()), (0..workload.key_count).peekable());
+    while numbers.peek().is_some() {
+        let mut keys: Vec<_> =
+            numbers.by_ref().take(PRELOAD_SORTED_KEYS).map(|number| workload.key(number)).collect();
+        keys.sort_unstable();
+        let batches = keys.chunks(workload.bulk_keys()).map(|keys| target.execute(generator.pairs(keys)));
+        let mut results = stream::iter(batches).buffer_unordered(BULK_CONCURRENCY);
+        while let Some(result) = results.next().await {
+            result.context("write the keys before the run")?;
+        }
+    }
+    Ok(())
 }

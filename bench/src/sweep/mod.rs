@@ -1,7 +1,6 @@
 //! Several runs: those of one plan, or those of each value of a setting. Their report is JSON of the schema
 //! `sheaf.bench.sweep/v1`.
 
-mod search;
 mod text;
 
 use std::time::Duration;
@@ -10,8 +9,8 @@ use anyhow::Result;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    figures::median,
-    limits::SWEEP_POINTS_MAX,
+    figures::{float, median, whole},
+    limits::{SWEEP_POINTS_MAX, SWEEP_RATIO},
     report::{Report, Status},
 };
 
@@ -116,7 +115,7 @@ pub(crate) async fn sweep(
             }
         }
         let tried: Vec<_> = sweep.points.iter().filter_map(|point| point.value.zip(point.is_kept)).collect();
-        values = search::next_rate(&tried)
+        values = next_rate(&tried)
             .filter(|_| course.is_search && tried.len() < SWEEP_POINTS_MAX)
             .into_iter()
             .collect();
@@ -198,6 +197,29 @@ impl Spread {
             (figures.iter().copied().reduce(f64::min)?, figures.iter().copied().reduce(f64::max)?);
         Some(Spread { median: median(figures)?, min, max })
     }
+}
+
+/// Returns the next rate to try, or `None` if the search has ended. `tried` has ascending rates, each with whether it was kept.
+///
+/// It doubles the rate until one fails, or halves it until one is kept. It then bisects between the lowest rate that has failed
+/// and the one below it.
+fn next_rate(tried: &[(u64, bool)]) -> Option<u64> {
+    let kept_count = tried.iter().take_while(|(_, is_kept)| *is_kept).count();
+    let (kept, failed) = (tried[..kept_count].last().map(|it| it.0), tried.get(kept_count).map(|it| it.0));
+    match (kept, failed) {
+        (Some(kept), None) => kept.checked_mul(2),
+        (None, failed) => failed.map(|failed| failed / 2).filter(|rate| *rate > 0),
+        (Some(kept), Some(failed)) => {
+            let middle = round_rate(whole((float(kept) * float(failed)).sqrt()));
+            (float(failed) > float(kept) * SWEEP_RATIO && kept < middle && middle < failed).then_some(middle)
+        }
+    }
+}
+
+/// Keeps the first three digits.
+fn round_rate(rate: u64) -> u64 {
+    let unit = 10_u64.pow(rate.max(1).ilog10().saturating_sub(2));
+    rate / unit * unit
 }
 
 #[cfg(test)]

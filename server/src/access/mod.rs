@@ -8,7 +8,6 @@
 
 mod audit;
 mod caller;
-mod certificates;
 mod local;
 mod quota;
 mod region_view;
@@ -22,10 +21,13 @@ use std::{
         Arc,
         atomic::{AtomicBool, Ordering},
     },
+    time::Duration,
 };
 
-use net::Certificate;
+use metrics::{counter, gauge};
+use net::{Certificate, Credentials, Flaw, Tls};
 use parking_lot::Mutex;
+use telemetry::names;
 use tokio::sync::watch;
 use tonic::Status;
 use types::{AccessRole, ClusterSettings, Rights, StoreId};
@@ -34,16 +36,22 @@ use self::audit::Audit;
 pub(crate) use self::{
     audit::{Change, audited, range_target},
     caller::{Caller, Proof},
-    certificates::{load_credentials, watch_files},
     local::prove_local_user,
     region_view::RegionView,
     relayed::{pins_target, settings_target},
     rules::Rule,
 };
-use crate::book::AddressBook;
+use crate::{
+    book::AddressBook,
+    config::Settings,
+    failure::{Code, Failure},
+};
 
 /// The most names and serial numbers of callers that a store remembers: some hundred kilobytes.
 const SEEN_NAMES_MAX: usize = 8_192;
+
+/// The interval at which the files of the store's own certificate are read again.
+const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The knowledge with which this store judges its callers.
 pub(crate) struct Access {
@@ -127,4 +135,42 @@ pub(crate) fn rights_under(settings: &ClusterSettings, certificate: &Certificate
         .min_by_key(|rights| rights.role.is_some())
         .unwrap_or(&certificate.rights)
         .clone()
+}
+
+/// Returns the credentials of a store, if others would accept them.
+pub(crate) fn load_credentials(settings: &Settings) -> Result<Credentials, Failure> {
+    let address = settings.advertise_addr.as_ref().unwrap_or(&settings.addr);
+    let refused = |flaw: Flaw| {
+        Failure::new(Code::Usage, format!("the store cannot serve TLS at {address}")).because(&flaw)
+    };
+    let Some(folder) = &settings.certs else {
+        if !settings.is_insecure {
+            net::check_callees(local::check_listener);
+        }
+        return Ok(Credentials::plaintext(settings.is_insecure));
+    };
+    Ok(Credentials::Tls(Arc::new(Tls::load_for_store(folder, address).map_err(refused)?)))
+}
+
+/// Reads the files of the store's certificate again and again, and reports each change once.
+pub(crate) async fn watch_files(tls: Arc<Tls>) {
+    let in_use = || (tls.certificate().serial, tls.ca_expires());
+    let mut known = Ok(in_use());
+    loop {
+        for (label, expires) in [("store", tls.certificate().expires), ("ca", tls.ca_expires())] {
+            gauge!(names::TLS_EXPIRY_SECONDS, "certificate" => label).set((expires.0 / 1_000) as f64);
+        }
+        tokio::time::sleep(RELOAD_INTERVAL).await;
+        if std::mem::replace(&mut known, tls.reload().map(|()| in_use())) == known {
+            continue;
+        }
+        counter!(names::TLS_RELOADS, "result" => if known.is_ok() { "accepted" } else { "refused" })
+            .increment(1);
+        match &known {
+            Ok((serial, _)) => {
+                tracing::info!(name: telemetry::EVENT, serial, "this store uses new certificates")
+            }
+            Err(flaw) => tracing::warn!("this store keeps its earlier certificates: {flaw}"),
+        }
+    }
 }

@@ -3,12 +3,11 @@
 mod cluster;
 mod fault;
 mod folder;
-mod load;
 
 use std::time::{Duration, Instant};
 
-use ctl::print_line;
-use ctl::{Context, Keys};
+use bench::{PlainLoad, Second};
+use ctl::{Context, Keys, print_line};
 use tokio::{
     signal::unix::{SignalKind, signal},
     time::{sleep, timeout_at},
@@ -33,6 +32,11 @@ const STEP_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The interval at which the demo checks whether a step is finished.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+/// The number of the load's clients. Each has one write in progress.
+const WRITER_COUNT: usize = 64;
+const KEY_COUNT: u64 = 64_000;
+const VALUE_BYTES: usize = 256;
 
 /// Runs the demo until it is stopped.
 pub(crate) fn demo(options: &Options) -> Result<()> {
@@ -90,7 +94,7 @@ async fn show(cluster: &DemoCluster, options: &Options, began: Instant) -> Resul
     print_guide(cluster.addresses(), options.keys, victim);
     let load = async {
         if !options.load.is_zero() {
-            load::run(&client, options.load).await;
+            run_load(&client, options.load).await;
         }
         if options.exit_after.is_none() {
             print_line("Ctrl-C stops the cluster and removes its data");
@@ -164,4 +168,21 @@ async fn at(deadline: Option<tokio::time::Instant>) {
         Some(deadline) => drop(timeout_at(deadline, std::future::pending::<()>()).await),
         None => std::future::pending().await,
     }
+}
+
+/// Lets clients write for a while, and shows their speed in a line for each second.
+async fn run_load(client: &client::Client, duration: Duration) {
+    let (mut load, mut failed_count) = (PlainLoad::sequential("demo/", KEY_COUNT, VALUE_BYTES), 0);
+    print_line(&format!("{WRITER_COUNT} clients write {VALUE_BYTES}-byte values:"));
+    let print_second = |second: &Second| {
+        failed_count += second.error_count();
+        if second.is_whole() || second.error_count() > 0 {
+            let (rate, p50, p99) = (second.per_second(), 1e3 * second.p50_seconds, 1e3 * second.p99_seconds);
+            print_line(&format!(
+                "  {rate:>7.0} writes/s   p50 {p50:>6.2} ms   p99 {p99:>6.2} ms   failed {failed_count}"
+            ));
+        }
+    };
+    let throughput = load.run(client, WRITER_COUNT, duration, print_second).await;
+    print_line(&format!("{:.0} writes/s on average", throughput.per_second));
 }

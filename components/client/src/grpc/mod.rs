@@ -10,7 +10,6 @@ mod link;
 mod lookups;
 mod message;
 mod placement;
-mod timestamps;
 mod unary;
 mod watch;
 
@@ -28,11 +27,14 @@ use futures::{StreamExt, stream::FuturesUnordered};
 pub use net::Credentials;
 use parking_lot::{Mutex, RwLock};
 pub use placement::Split;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::{
+    sync::oneshot,
+    time::{Instant, sleep, timeout},
+};
 use types::{ClusterId, KeyMode, KeyRange, KeyspacePart, PeerIdentity, Region, StoreId, txn::Timestamp};
 pub use watch::Watch;
 
-use self::{link::Link, lookups::Routing, placement::Placement, timestamps::Timestamps};
+use self::{link::Link, lookups::Routing, placement::Placement};
 use crate::{
     Cause, Error, Result,
     core::{
@@ -41,6 +43,9 @@ use crate::{
     },
     limits,
 };
+
+/// The most timestamps of one request. Placement gives no more.
+const TIMESTAMP_BATCH_MAX: usize = 8_192;
 
 /// The options of a client.
 #[derive(Clone, Debug)]
@@ -421,6 +426,43 @@ impl Drop for Driver {
     fn drop(&mut self) {
         for link in self.stores.get_mut().values().flatten() {
             link.close();
+        }
+    }
+}
+
+type Caller = oneshot::Sender<std::result::Result<Timestamp, String>>;
+
+/// Timestamps for transactions. One request is under way at a time, and the next one serves all callers that came meanwhile.
+/// It holds those callers, or `None` while no request is under way.
+#[derive(Default)]
+struct Timestamps(Arc<Mutex<Option<Vec<Caller>>>>);
+
+impl Timestamps {
+    async fn next(&self, placement: &Arc<Placement>) -> std::result::Result<Timestamp, String> {
+        let (caller, answer) = oneshot::channel();
+        {
+            let mut waiting = self.0.lock();
+            if waiting.is_none() {
+                tokio::spawn(serve_timestamps(Arc::clone(&self.0), Arc::clone(placement)));
+            }
+            waiting.get_or_insert_default().push(caller);
+        }
+        answer.await.unwrap_or_else(|_| Err("the client is closed".to_owned()))
+    }
+}
+
+/// Asks placement until no caller waits.
+async fn serve_timestamps(waiting: Arc<Mutex<Option<Vec<Caller>>>>, placement: Arc<Placement>) {
+    loop {
+        let callers: Vec<_> = {
+            let mut waiting = waiting.lock();
+            waiting.take_if(|callers| callers.is_empty());
+            let Some(callers) = waiting.as_mut() else { return };
+            callers.drain(..callers.len().min(TIMESTAMP_BATCH_MAX)).collect()
+        };
+        let batch = placement.timestamps(u32::try_from(callers.len()).unwrap_or(u32::MAX)).await;
+        for (at, caller) in (0..).zip(callers) {
+            drop(caller.send(batch.clone().map(|batch| Timestamp(batch.start + at))));
         }
     }
 }

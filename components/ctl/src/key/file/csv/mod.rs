@@ -1,19 +1,21 @@
 //! CSV: the header, and the cells of rows. [`sense`] says whether they are what the author has meant.
 
 mod sense;
-mod write;
 
-use std::io::Read;
+use std::io::{self, Read, Write};
 
 use csv_core::{ReadRecordResult, ReaderBuilder};
+use types::StoredPair;
 
-pub(super) use self::write::write;
 use super::{
-    Fields, Flaw,
+    Fields, Flaw, expiry_text,
     fields::{KEY, NAMES, VALUE, place_of},
     is_blank,
 };
-use crate::lines::{Lines, ROW_BYTES_MAX};
+use crate::{
+    key_format::KeyFormat,
+    lines::{Lines, ROW_BYTES_MAX},
+};
 
 const DELIMITERS: [u8; 4] = *b",;\t|";
 
@@ -21,6 +23,9 @@ const EXPORT_HEADER: [&str; 4] = ["key", "value", "expires_at", "encoding"];
 
 /// The most cells of a row. A spreadsheet saves empty ones as far as any was ever used.
 const CELLS_MAX: usize = 16_384;
+
+/// The characters with which a formula begins, also in their wide forms.
+const FORMULA_STARTS: [char; 8] = ['=', '+', '-', '@', '＝', '＋', '－', '＠'];
 
 pub(super) struct CsvReader {
     parser: csv_core::Reader,
@@ -163,4 +168,52 @@ impl CsvReader {
         }
         row.trim_matches(['\r', '\n']).is_empty().then_some(cells)
     }
+}
+
+/// Exports pairs. One that is not plain text, or that a spreadsheet would run, gets the escapes of `sheaf key`.
+pub(super) fn write(sink: &mut impl Write, has_header: bool, pairs: &[StoredPair]) -> io::Result<()> {
+    let mut writer = csv::Writer::from_writer(sink);
+    // The library's error would hide the kind of the sink's.
+    let mut row = |cells: [&str; 4]| {
+        writer.write_record(cells).map_err(|error| {
+            let kind =
+                if let csv::ErrorKind::Io(own) = error.kind() { own.kind() } else { io::ErrorKind::Other };
+            io::Error::new(kind, error)
+        })
+    };
+    if has_header {
+        row(EXPORT_HEADER)?;
+    }
+    for pair in pairs {
+        let expiry = expiry_text(pair).unwrap_or_default();
+        if let (Some(key), Some(value)) = (plain(&pair.key), plain(&pair.value))
+            && !key.is_empty()
+        {
+            row([key, value, &expiry, ""])?;
+        } else {
+            let [key, value] = [&pair.key, &pair.value].map(|bytes| defused(&KeyFormat::Text.show(bytes)));
+            row([&key, &value, &expiry, "escaped"])?;
+        }
+    }
+    writer.flush()
+}
+
+fn plain(bytes: &[u8]) -> Option<&str> {
+    str::from_utf8(bytes).ok().filter(|text| !text.contains(input::is_control) && defused(text) == *text)
+}
+
+/// Escapes the start of a formula, also behind a semicolon, where many spreadsheets begin a cell. It also escapes spaces at the
+/// ends, which editors drop.
+fn defused(text: &str) -> String {
+    let (mut result, mut is_cell_start) = (String::with_capacity(text.len()), true);
+    for (at, letter) in text.char_indices() {
+        let is_end = at == 0 || at + letter.len_utf8() == text.len();
+        if (is_cell_start && FORMULA_STARTS.contains(&letter)) || (is_end && letter.is_whitespace()) {
+            result.extend(letter.to_string().bytes().map(|byte| format!(r"\x{byte:02x}")));
+        } else {
+            result.push(letter);
+        }
+        is_cell_start = letter == ';' || (is_cell_start && (letter.is_whitespace() || letter == '"'));
+    }
+    result
 }
