@@ -28,6 +28,7 @@ mod restarts;
 mod rust_client;
 mod services;
 mod sizing;
+#[cfg(feature = "stock-client")]
 mod stock_client;
 mod tikv;
 mod transactions;

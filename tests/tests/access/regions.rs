@@ -125,6 +125,7 @@ async fn a_limited_client_has_a_region_for_every_key_and_misses_no_key_that_it_i
     Ok(())
 }
 
+#[cfg(feature = "stock-client")]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_stock_client_with_a_prefix_writes_and_scans_across_splits() -> Result<()> {
     let cluster = start(KeyMode::Txn).await?;

@@ -5,7 +5,6 @@ use client::{Client, KeyMode};
 use proto::{
     admin::{ClusterStatusRequest, admin_client::AdminClient},
     kvrpcpb::{Context, RawPutRequest, SplitRegionRequest, UnsafeDestroyRangeRequest},
-    pdpb::{GetAllStoresRequest, pd_client::PdClient},
     tikvpb::tikv_client::TikvClient,
 };
 use rustix::process::Signal;
@@ -97,8 +96,11 @@ async fn the_peer_of_a_request_tells_two_young_clusters_apart() -> Result<()> {
     Ok(())
 }
 
+#[cfg(feature = "stock-client")]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_stock_client_destroys_no_range_of_the_cluster_at_a_dead_stores_address() -> Result<()> {
+    use proto::pdpb::{GetAllStoresRequest, pd_client::PdClient};
+
     let options = Options { keys: KeyMode::Txn, ..Options::default() };
     let mut one = Cluster::start(options.clone()).await?;
     one.whole(3).await?;

@@ -5,10 +5,13 @@ mod empty_ranges;
 mod faults;
 mod followers;
 mod guards;
+#[cfg(feature = "stock-client")]
 mod keyspaces;
 mod locks;
 mod own_client;
+#[cfg(feature = "stock-client")]
 mod refusals;
+#[cfg(feature = "stock-client")]
 mod stock_client;
 mod unknown_outcome;
 mod versions;
