@@ -13,8 +13,11 @@ use tests::{Cluster, Options, Verb, eventually};
 use super::{DONE, END_TIMEOUT, run, samples::Page};
 
 /// The documents whose examples need the cluster of the walk through all commands.
-pub(crate) const GUIDES: [&str; 4] =
-    ["README.md", "docs/manual/balance.md", "docs/manual/security.md", "docs/manual/troubleshoot.md"];
+pub(crate) const GUIDES: [&str; 3] =
+    ["docs/manual/balance.md", "docs/manual/security.md", "docs/manual/troubleshoot.md"];
+
+/// The document whose examples start all their stores.
+const README: [&str; 1] = ["README.md"];
 
 /// The documents whose examples need three stores in the zones a, b and c.
 const OTHERS: &[&str] = &[
@@ -62,6 +65,11 @@ pub(crate) fn root() -> PathBuf {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_examples_of_the_readme_run() -> Result<()> {
+    run_all(&mut Cluster::start(Options { stores: 1, ..Options::default() }).await?, &README).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_examples_that_need_three_stores_run() -> Result<()> {
     let labels = vec!["zone=a", "zone=b", "zone=c"];
     run_all(&mut Cluster::start(Options { labels, ..Options::default() }).await?, OTHERS).await
@@ -89,6 +97,7 @@ fn no_document_has_an_example_that_no_test_runs() -> Result<()> {
                 let text = fs::read_to_string(root().join(&name))?;
                 let is_listed = GUIDES
                     .iter()
+                    .chain(&README)
                     .chain(OTHERS)
                     .chain(&FAILURES)
                     .chain(&DEPLOYMENTS)
