@@ -18,8 +18,8 @@
 //! - The report says so if the generator, and not the cluster, was the limit.
 //! - The verdict names each outage, each store that was absent, reads that found nothing, and work that the stores put off.
 //!
-//! The demo and the process tests start their stores with this crate too: see [`Launch`] and [`Child`]. The demo and the
-//! measurements run a [`PlainLoad`]. A measurement with requests of its own uses [`Schedule::run`] and [`Latencies`].
+//! The demo and the process tests start their stores with this crate too: see [`Launch`] and [`Child`]. The demo
+//! runs a [`PlainLoad`]. A measurement with requests of its own uses [`Schedule::run`] and [`Latencies`].
 //!
 //! Start with [`cli::run`], then `run/mod.rs` and `load/mod.rs`.
 
@@ -50,6 +50,6 @@ mod wait;
 mod workload;
 
 pub use load::Schedule;
-pub use plain::{PlainLoad, Throughput};
+pub use plain::PlainLoad;
 pub use record::{Latencies, Second};
 pub use spawn::{Child, Launch, Process, ReservedPorts, free_addresses, log_tail};

@@ -42,18 +42,6 @@ impl Generator {
         Generator { workload, boundaries, chooser, random, pool, was_read: true }
     }
 
-    /// Returns a generator with another seed. It shares the pool of values, which takes milliseconds to fill.
-    pub(crate) fn fork(&mut self) -> Generator {
-        Generator {
-            workload: self.workload.clone(),
-            boundaries: self.boundaries.clone(),
-            chooser: Chooser::new(self.workload.distribution, self.workload.key_count),
-            random: Random::new(self.random.draw()),
-            pool: self.pool.clone(),
-            was_read: true,
-        }
-    }
-
     /// Returns the next request.
     pub(crate) fn next(&mut self) -> Request {
         let Mix { read_fraction, read, write } = self.workload.mix;

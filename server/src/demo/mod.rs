@@ -172,7 +172,7 @@ async fn at(deadline: Option<tokio::time::Instant>) {
 
 /// Lets clients write for a while, and shows their speed in a line for each second.
 async fn run_load(client: &client::Client, duration: Duration) {
-    let (mut load, mut failed_count) = (PlainLoad::sequential("demo/", KEY_COUNT, VALUE_BYTES), 0);
+    let (load, mut failed_count) = (PlainLoad::sequential("demo/", KEY_COUNT, VALUE_BYTES), 0);
     print_line(&format!("{WRITER_COUNT} clients write {VALUE_BYTES}-byte values:"));
     let print_second = |second: &Second| {
         failed_count += second.error_count();
@@ -183,6 +183,6 @@ async fn run_load(client: &client::Client, duration: Duration) {
             ));
         }
     };
-    let throughput = load.run(client, WRITER_COUNT, duration, print_second).await;
-    print_line(&format!("{:.0} writes/s on average", throughput.per_second));
+    let per_second = load.run(client, WRITER_COUNT, duration, print_second).await;
+    print_line(&format!("{per_second:.0} writes/s on average"));
 }
