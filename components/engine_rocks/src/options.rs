@@ -30,7 +30,7 @@ pub struct Options {
     pub table_bytes: u64,
     /// The size from which values go to blob files, once the cluster version allows that; zero: never.
     pub blob_bytes_min: u64,
-    /// Options of the KV in RocksDB's own words, which replace ours. `examples/tuning.rs` compares such variants.
+    /// Options of the KV in RocksDB's own words, which replace ours. Tests force rare states with them.
     pub variant: String,
     /// True if a file beside each engine's folder notes its durable writes, so that the loss of any is found.
     pub has_synced_file: bool,
