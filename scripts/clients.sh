@@ -14,7 +14,6 @@ fi
     cd "$sources/go"
     newest=(-modfile newest.mod -tags recent)
     go build -o "$folder/go-client" .
-    go build -o "$folder/go-puts" ./puts
     go build -o "$folder/go-txn" ./txn
     go build "${newest[@]}" -o "$folder/go-pd" ./pd
     go build "${newest[@]}" -o "$folder/go-client-newest" .

@@ -115,13 +115,8 @@ impl Cluster {
     }
 }
 
-/// Returns the user and system time of this process.
-pub fn own_cpu_time() -> Result<Duration> {
-    cpu_time("self")
-}
-
-/// Parses the CPU time, which the kernel reports in hundredths of a second.
-fn cpu_time(process: &str) -> Result<Duration> {
+/// Returns the user and system time of the process with this id, or of `self`. The kernel reports hundredths of a second.
+pub fn cpu_time(process: &str) -> Result<Duration> {
     let stat = fs::read_to_string(format!("/proc/{process}/stat"))?;
     // The process name in parentheses may hold any character.
     let (_, fields) = stat.rsplit_once(") ").context("a process has a name")?;

@@ -1,9 +1,9 @@
-//! The tables of `make bench-alone`, which have no figures of other systems.
+//! The tables that have no figures of other systems.
 
 use std::path::PathBuf;
 
 use anyhow::{Result, ensure};
-use clap::Parser;
+use clap::{Parser, builder::PossibleValuesParser};
 use serde_json::Value;
 use tests::{
     items,
@@ -11,12 +11,15 @@ use tests::{
 };
 
 use crate::{
+    curve,
     figures::Summary,
     operation::Operation,
     systems::{self, PAGE, RUN_COUNT, grouped, header, median, millis, number},
 };
 
-const TABLES: [&str; 5] = ["faults", "transactions", "operations", "backups", "watches"];
+/// The tables of `make bench-alone`. The others take much longer.
+const USUAL: [&str; 5] = ["faults", "transactions", "operations", "backups", "watches"];
+const LONG: [&str; 2] = ["regions", "scale"];
 
 const FAULTS_FLAGS: &str = "put --keys 100k --rate 3k --warmup 2s --duration 10s";
 const FAULTS: [(&str, &str); 6] = [
@@ -38,18 +41,14 @@ const TRANSACTIONS: [&str; 6] = [
     "run --txn --workload bank-locking --keys 10k --concurrency 64 --verify",
 ];
 
-const OPERATIONS: [&str; 5] = [
-    "costs --turns 30",
-    "overload --rounds 2 --seconds 3",
-    "restart --runs 1",
-    "presplit --runs 1",
-    "idle --seconds 20",
-];
+const OPERATIONS: [&str; 3] = ["restart --runs 1", "presplit --runs 1", "idle --seconds 20"];
+const WATCHES: [&str; 2] = ["watch --turns 1", "watch --turns 1 --regions 1000"];
+const SCALE: [&str; 5] = ["moving", "steady --keys 300000 --rounds 3", "steady", "backup", "stores"];
 
 #[derive(clap::Args)]
 pub(crate) struct Options {
     /// The tables to measure.
-    #[arg(value_parser = TABLES, default_values = TABLES)]
+    #[arg(value_parser = PossibleValuesParser::new(USUAL.into_iter().chain(LONG)), default_values = USUAL)]
     tables: Vec<String>,
     /// The page whose tables are replaced.
     #[arg(long, default_value = PAGE)]
@@ -59,25 +58,29 @@ pub(crate) struct Options {
 pub(crate) async fn measure(Options { tables, page }: &Options) -> Result<()> {
     for name in tables {
         tests::results::check_place(page, name)?;
+        let run_count = if name == "scale" { 1 } else { RUN_COUNT };
+        let of_verbs =
+            async |lines| anyhow::Ok(("measure …".to_owned(), operations(lines, run_count).await?));
         let (command, table) = match name.as_str() {
+            "regions" => {
+                (format!("sheaf bench {} --workload put|get", curve::FLAGS), curve::measure(page).await?)
+            }
             "faults" => (format!("sheaf bench {FAULTS_FLAGS} …"), faults().await?),
             "transactions" => (format!("sheaf bench … {TRANSACTIONS_FLAGS}"), transactions().await?),
-            "operations" => ("measure …".to_owned(), operations(&OPERATIONS).await?),
-            "watches" => (
-                "measure …".to_owned(),
-                operations(&["watch --turns 1", "watch --turns 1 --regions 1000"]).await?,
-            ),
-            _ => ("measure …".to_owned(), operations(&["cuts"]).await?),
+            "operations" => of_verbs(&OPERATIONS[..]).await?,
+            "watches" => of_verbs(&WATCHES).await?,
+            "scale" => of_verbs(&SCALE).await?,
+            _ => of_verbs(&["cuts"]).await?,
         };
-        let origin = Origin { run_count: RUN_COUNT, ..systems::own_origin(command).await? };
+        let origin = Origin { run_count, ..systems::own_origin(command).await? };
         systems::publish(page, name, &origin, &table)?;
     }
     Ok(())
 }
 
-async fn repeat<T>(run: impl AsyncFn() -> Result<T>) -> Result<Vec<T>> {
+async fn repeat<T>(count: u32, run: impl AsyncFn() -> Result<T>) -> Result<Vec<T>> {
     let mut results = Vec::new();
-    for _ in 0..RUN_COUNT {
+    for _ in 0..count {
         results.push(run().await?);
     }
     Ok(results)
@@ -90,7 +93,8 @@ async fn faults() -> Result<Table> {
     for (fault, flags) in FAULTS {
         let flags = format!("{flags} --fault '{fault}'");
         let reports =
-            repeat(async || systems::report("Sheaf", &format!("{FAULTS_FLAGS} {flags}")).await).await?;
+            repeat(RUN_COUNT, async || systems::report("Sheaf", &format!("{FAULTS_FLAGS} {flags}")).await)
+                .await?;
         for impact in reports.iter().flat_map(|report| items(&report["faults"])) {
             ensure!(impact["error"].is_null(), "{flags}: {impact}");
         }
@@ -116,8 +120,10 @@ async fn faults() -> Result<Table> {
 async fn transactions() -> Result<Table> {
     let mut table = header("load | per second | warnings");
     for load in TRANSACTIONS {
-        let reports =
-            repeat(async || systems::report("Sheaf", &format!("{load} {TRANSACTIONS_FLAGS}")).await).await?;
+        let reports = repeat(RUN_COUNT, async || {
+            systems::report("Sheaf", &format!("{load} {TRANSACTIONS_FLAGS}")).await
+        })
+        .await?;
         let rate = |report: &Value| {
             let kinds = report["ops"].as_object().into_iter().flat_map(|kinds| kinds.values());
             kinds.map(|kind| number(kind, "/per_second")).sum()
@@ -131,11 +137,11 @@ async fn transactions() -> Result<Table> {
     Ok(table)
 }
 
-async fn operations(lines: &[&str]) -> Result<Table> {
+async fn operations(lines: &[&str], run_count: u32) -> Result<Table> {
     let mut table = header("arguments | figure | result");
     for line in lines {
         let words = || ["measure"].into_iter().chain(line.split(' '));
-        let runs = repeat(async || Operation::try_parse_from(words())?.measure().await).await?;
+        let runs = repeat(run_count, async || Operation::try_parse_from(words())?.measure().await).await?;
         let (Summary(figures), mut name) = (Summary::median(&runs), format!("`{line}`"));
         table.extend(
             figures.into_iter().map(|(figure, result)| vec![std::mem::take(&mut name), figure, result]),

@@ -9,12 +9,6 @@ use bench::Latencies;
 pub(crate) struct Summary(pub(crate) Vec<(String, String)>);
 
 impl Summary {
-    /// Reads the figures that a measurement has printed.
-    pub(crate) fn parse(output: &str) -> Summary {
-        let figures = output.lines().filter_map(|line| line.strip_prefix("* ")?.split_once(": "));
-        Summary(figures.map(|(name, value)| (name.to_owned(), value.to_owned())).collect())
-    }
-
     /// Takes each figure from the run in which its first number is the median, so that its other numbers fit.
     /// The next numbers break a tie.
     pub(crate) fn median(runs: &[Summary]) -> Summary {

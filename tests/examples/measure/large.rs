@@ -53,10 +53,10 @@ pub(crate) struct Options {
     /// The length of each run but the steady one. Those with values of 256 bytes take six times as long.
     #[arg(long, default_value_t = 40)]
     seconds: u64,
-    /// The length of Sheaf's steady load ...
+    /// The length of Sheaf's steady load.
     #[arg(long, default_value_t = 1_200)]
     steady_seconds: u64,
-    /// ... and that of the other systems'. [default: the same]
+    /// The length of the other systems' steady load. [default: that of Sheaf's]
     #[arg(long)]
     other_steady_seconds: Option<u64>,
     /// The directory for the reports, and for the page with the plots of the steady load. A report that is there is not measured again.

@@ -14,26 +14,22 @@ mod alone;
 mod background;
 mod backup;
 mod bulk;
-mod costs;
 mod curve;
 mod figures;
 mod idle;
 mod large;
 mod moving;
 mod operation;
-mod overload;
 mod pair;
 mod presplit;
 mod probe;
 mod restart;
-mod scale;
 mod soak;
 mod steady;
 mod stores;
 mod systems;
 mod table;
 mod testbed;
-mod versus;
 mod watch;
 
 use std::fs;
@@ -45,22 +41,17 @@ use clap::Parser;
 enum Verb {
     /// Puts and gets of Sheaf and, if they are installed, of TiKV and etcd: throughput, latency, and their cost.
     Table(table::Options),
-    /// Puts and gets over 1 to 100,000 regions: throughput, processor time and messages.
-    Curve(curve::Options),
     /// The same systems with gigabytes of data, large values and a steady load.
     Large(large::Options),
     /// A long mixed load beside scrubs, backups, moves and kills: right answers, and bounded memory, files and disks.
     Soak(soak::Options),
-    /// Faults, transactions, operations, backups and watches of Sheaf alone.
+    /// The tables of Sheaf alone: regions, faults, transactions, operations, backups, watches and large stores.
     Alone(alone::Options),
     /// Write the tables of the page again from its result files.
     Page,
-    /// Two `sheaf bench` commands at the same time, each with half of the processor: ratio of their throughputs.
+    /// Two `sheaf bench` commands at the same time, each with half of the CPU: their stores' CPU time per request, and
+    /// their throughput.
     Pair(pair::Options),
-    /// Two binaries in alternating runs of fixed loads: CPU time per request, latency, and memory per idle region.
-    Versus(versus::Options),
-    /// Two binaries in turn: moves, steady overwrites, restores, and clusters of many stores.
-    Scale(scale::Options),
     /// A transaction of 60,000 keys and 30 MB through client-go: its byte rate beside that of raw batch puts.
     Bulk(bulk::Options),
     #[command(flatten)]
@@ -71,14 +62,11 @@ enum Verb {
 async fn main() -> Result<()> {
     match Verb::parse() {
         Verb::Table(options) => table::measure(&options).await,
-        Verb::Curve(options) => curve::measure(&options).await,
         Verb::Large(options) => large::measure(&options).await,
         Verb::Soak(options) => Box::pin(soak::measure(&options)).await,
         Verb::Alone(options) => Box::pin(alone::measure(&options)).await,
         Verb::Page => Ok(fs::write(systems::PAGE, tests::results::with_tables(systems::PAGE.as_ref())?)?),
         Verb::Pair(options) => pair::measure(&options).await,
-        Verb::Versus(options) => Box::pin(versus::measure(&options)).await,
-        Verb::Scale(options) => scale::measure(&options).await,
         Verb::Bulk(options) => Box::pin(bulk::measure(&options)).await,
         Verb::Operation(operation) => operation.measure().await.map(drop),
     }

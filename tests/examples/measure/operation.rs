@@ -2,14 +2,10 @@
 
 use anyhow::Result;
 
-use crate::{
-    backup, costs, figures::Summary, idle, moving, overload, presplit, restart, steady, stores, watch,
-};
+use crate::{backup, figures::Summary, idle, moving, presplit, restart, steady, stores, watch};
 
 #[derive(clap::Parser)]
 pub(crate) enum Operation {
-    /// Loads with and without sessions or TLS, in many short turns: ratio of their throughputs.
-    Costs(costs::Options),
     /// Split an empty keyspace: time until it is split, until the leaders are spread, and until every region accepts a
     /// write.
     Presplit(presplit::Options),
@@ -29,15 +25,12 @@ pub(crate) enum Operation {
     Backup(backup::SizeOptions),
     /// Puts in a feed: their throughput, the delay of a watch, and the lag of a continuous backup.
     Watch(watch::Options),
-    /// Send more requests than the stores can take: number of answers in time.
-    Overload(overload::Options),
 }
 
 impl Operation {
     pub(crate) async fn measure(&self) -> Result<Summary> {
         let mut summary = Summary::default();
         match self {
-            Operation::Costs(options) => costs::measure(options, &mut summary).await?,
             Operation::Presplit(options) => presplit::measure(options, &mut summary).await?,
             Operation::Idle(options) => idle::measure(options, &mut summary).await?,
             Operation::Restart(options) => restart::measure(options, &mut summary).await?,
@@ -47,7 +40,6 @@ impl Operation {
             Operation::Cuts(options) => backup::measure_cuts(options, &mut summary).await?,
             Operation::Backup(options) => backup::measure_size(options, &mut summary).await?,
             Operation::Watch(options) => Box::pin(watch::measure(options, &mut summary)).await?,
-            Operation::Overload(options) => overload::measure(options, &mut summary).await?,
         }
         Ok(summary)
     }

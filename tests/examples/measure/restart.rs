@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use rustix::process::Signal;
-use tests::{Options as Stores, own_cpu_time};
+use tests::{Options as Stores, cpu_time};
 
 use crate::{figures::Summary, probe::first_successes, testbed::Testbed};
 
@@ -52,7 +52,7 @@ pub(crate) async fn measure(options: &Options, summary: &mut Summary) -> Result<
         for at in 0..3 {
             testbed.cluster.wait(at)?;
         }
-        let (since, own) = (Instant::now(), own_cpu_time()?);
+        let (since, own) = (Instant::now(), cpu_time("self")?);
         (0..3).try_for_each(|at| testbed.cluster.spawn(at))?;
         // A new client has no knowledge of regions, as after a restart of everything.
         let client = loop {
@@ -68,7 +68,7 @@ pub(crate) async fn measure(options: &Options, summary: &mut Summary) -> Result<
             figures,
         );
         let cpu_seconds: Vec<_> = testbed.cluster.cpu_times()?.iter().map(Duration::as_secs_f64).collect();
-        let own = (own_cpu_time()? - own).as_secs_f64();
+        let own = (cpu_time("self")? - own).as_secs_f64();
         println!("  CPU until then, in s: stores {cpu_seconds:.2?}, client {own:.2}");
         for at in 0..3 {
             let counted = testbed.cluster.metrics(at, COUNTED).await?;

@@ -31,9 +31,6 @@ pub(crate) struct Options {
     stores: u8,
     #[arg(long, default_value_t = 600)]
     regions: usize,
-    /// Only grow, without zones and without load.
-    #[arg(long)]
-    plain: bool,
 }
 
 struct Fleet<'a> {
@@ -47,7 +44,7 @@ struct Fleet<'a> {
 
 pub(crate) async fn measure(options: &Options, summary: &mut Summary) -> Result<()> {
     let (count, region_count) = (usize::from(options.stores), options.regions);
-    let labels = ZONES.into_iter().cycle().take(if options.plain { 0 } else { count }).collect();
+    let labels = ZONES.into_iter().cycle().take(count).collect();
     let cluster =
         Cluster::start(Stores { stores: FIRST_COUNT, labels, ..Stores::with_little_memory() }).await?;
     let (client, value) = (cluster.client().await?, noise(1, REGION_BYTES));
@@ -62,10 +59,9 @@ pub(crate) async fn measure(options: &Options, summary: &mut Summary) -> Result<
 
     let start_load =
         || Load::over(client.clone(), 2, keys.iter().step_by(5).map(|key| format!("{key}-")).collect());
-    let (load, began) = ((!options.plain).then(start_load), Instant::now());
+    let (load, began) = (start_load(), Instant::now());
     (FIRST_COUNT..count).try_for_each(|_| fleet.cluster.add_store().map(drop))?;
     fleet.end_step(&format!("grow from {FIRST_COUNT} to {count} stores"), began, count).await?;
-    let Some(load) = load else { return fleet.measure_idle().await };
     fleet.check(load).await?;
     client.batch_delete(keys.iter().map(|key| format!("{key}-"))).await?;
     fleet.measure_idle().await?;

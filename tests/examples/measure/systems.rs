@@ -22,7 +22,7 @@ pub(crate) const RUN_COUNT: u32 = 3;
 pub(crate) async fn installed() -> Result<Vec<usize>> {
     let mut systems = Vec::new();
     for (at, system) in SYSTEMS.iter().enumerate() {
-        match bench(&tests::binary()?, system, "put --spawn 3 --dry-run").await? {
+        match bench(system, "put --spawn 3 --dry-run").await? {
             found if found.status.success() => systems.push(at),
             missing => print!("{system} is left out: {}", String::from_utf8_lossy(&missing.stderr)),
         }
@@ -30,13 +30,13 @@ pub(crate) async fn installed() -> Result<Vec<usize>> {
     Ok(systems)
 }
 
-async fn bench(binary: &Path, system: &str, line: &str) -> Result<Output> {
+async fn bench(system: &str, line: &str) -> Result<Output> {
     let line = format!("bench {line} --system {system} --quiet -o json");
     // Every second part lies between quotes, and is one word.
     let parts = line.split('\'').enumerate();
     let words =
         parts.flat_map(|(at, part)| if at % 2 == 0 { part.split_whitespace().collect() } else { vec![part] });
-    Ok(Command::new(std::path::absolute(binary)?)
+    Ok(Command::new(std::path::absolute(tests::binary()?)?)
         .stdin(Stdio::null())
         .kill_on_drop(true)
         .args(words)
@@ -46,12 +46,7 @@ async fn bench(binary: &Path, system: &str, line: &str) -> Result<Output> {
 
 /// Returns the report of a run on stores of its own.
 pub(crate) async fn report(system: &str, line: &str) -> Result<Value> {
-    report_of(&tests::binary()?, system, line).await
-}
-
-/// Returns the same for another binary than the one under test.
-pub(crate) async fn report_of(binary: &Path, system: &str, line: &str) -> Result<Value> {
-    let ended = bench(binary, system, line).await?;
+    let ended = bench(system, line).await?;
     let report: Value = serde_json::from_slice(&ended.stdout).unwrap_or_default();
     ensure!(
         ended.status.success(),
