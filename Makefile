@@ -1,11 +1,12 @@
 # The commands of this project. Most first install or name the programs that they need; scripts/setup.sh has the lists.
 #
-# Every step of the tests names the same packages and features, so that Cargo compiles them once (decision 0028).
+# Cargo compiles a crate again for each other set of features. So the workspace has two sets (decision 0028): QUICK for
+# `make demo` and `make test`, and ALL for every other test. Other workspaces, such as MIXED, have their own builds.
 
 ALL      := --workspace --features tests/processes
+QUICK    := --profile quick --workspace --exclude engine_rocks --exclude counts --features tests/harness
 TARGET   := $(or $(CARGO_TARGET_DIR),target)
 MIXED    := --manifest-path tests/raft_mixed/Cargo.toml --target-dir $(TARGET)/mixed
-RELEASED := --manifest-path tests/released/client/Cargo.toml
 SURREAL  := --manifest-path tests/clients/surreal/Cargo.toml
 PREFIX   ?= /usr/local
 PROFILE  ?= release
@@ -13,9 +14,9 @@ PROFILE  ?= release
 BASE     ?= $(firstword $(foreach ref,origin/main HEAD~ HEAD,$(shell git rev-parse --verify --quiet $(ref))))
 SHEAF     = $(abspath $(TARGET))/$(PROFILE)/sheaf
 
-.PHONY: help check demo build setup install release test test-full lint lint-scripts lint-clients lint-commits compile unit mixed \
-        processes process-test clients s3 console deployments ext4 tikv juicefs upgrade seeds scale stores model mutants fuzz deny power-loss \
-        measure soak bench bench-curve bench-large bench-alone bench-bulk bench-counts bench-raft
+.PHONY: help check demo build setup install release test test-full lint lint-scripts lint-clients lint-commits compile unit doctests \
+        sim mixed processes process-test clients s3 console deployments ext4 tikv juicefs upgrade seeds scale stores model mutants fuzz \
+        deny power-loss measure soak bench bench-curve bench-large bench-alone bench-bulk bench-counts
 
 help:                         ## this list
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "make %-13s %s\n", $$1, $$2 }' Makefile
@@ -25,15 +26,17 @@ check: lint-commits           ## the everyday command: format, layout, and Clipp
 	cargo --quiet tidy
 	scripts/check.sh $(BASE) $(CRATES)
 
-# `sheaf version` prints it. The build of an image has no .git, and sets it.
-demo build: export BUILD_COMMIT ?= $(shell git describe --always --dirty 2>/dev/null)
+# Cargo adds the features of dev-dependencies only if it builds a test. With the smallest one, this is the binary of `make test`.
+QUICK_BUILD := cargo build $(QUICK) --bin sheaf --test mutants
 
 demo:                         ## three stores under load, until Ctrl-C (ARGS="--exit-after 10s" ends by itself)
 	@scripts/setup.sh
-	scripts/rocksdb.sh cargo build --profile demo -p server
+	scripts/rocksdb.sh $(QUICK_BUILD)
 	@echo "this binary is quick to compile and slow to run: \`make build\` makes the one to measure and to install"
-	$(TARGET)/demo/sheaf demo $(ARGS)
+	$(TARGET)/quick/sheaf demo $(ARGS)
 
+# `sheaf version` prints it. The build of an image has no .git, and sets it.
+build: export BUILD_COMMIT ?= $(shell git describe --always --dirty 2>/dev/null)
 build: setup                  ## target/release/sheaf; with PROFILE=production or guided a faster one, which takes longer
 	$(if $(filter guided,$(PROFILE)),scripts/guided.sh $(TARGET)/guided,cargo build --profile $(PROFILE) -p server)
 
@@ -51,25 +54,47 @@ release: PROFILE = guided
 release: build                ## an archive for this kind of machine, with its checksum, in target/dist
 	scripts/release.sh $(SHEAF) $(TARGET)/dist
 
-test:                         ## the tests that need no other servers or clients
-	@scripts/steps.sh setup lint compile unit mixed processes
+test:                         ## unit tests, and a choice of simulations and real clusters; with TEST_TIER=ci all of them
+ifeq ($(TEST_TIER),)
+	@scripts/setup.sh quick-processes
+	@scripts/rocksdb.sh scripts/steps.sh quick-compile 'quick-sim &' quick-unit quick-processes
+else
+	@scripts/steps.sh setup compile 'sim mixed doctests &' unit processes $(ALSO)
+endif
 
-test-full:                    ## the same at full size on the optimised binary, and the long searches
-	@TEST_TIER=full PASSED=$(TARGET)/passed scripts/steps.sh setup lint compile build unit mixed processes s3 console deployments ext4 upgrade clients seeds scale stores model mutants fuzz bench-counts \
+test-full:                    ## lint, all tests at full size on the optimised binary, and the long searches
+	@TEST_TIER=full PASSED=$(TARGET)/passed scripts/steps.sh setup lint compile build unit doctests sim mixed processes s3 console deployments ext4 upgrade clients seeds scale stores model mutants fuzz bench-counts \
 	    $(if $(shell command -v juicefs),juicefs,$(warning juicefs is not on the PATH, so its step is left out)) soak
+
+# Most process tests wait for stores, so a core serves several of them.
+JOBS ?= $(shell echo $$((3 * $$(nproc))))
+
+# The steps of `make test`, which gives them their RocksDB. `it` has the scripts of Raft.
+QUICK_UNIT := --lib --test it --test tidy
+
+quick-compile:
+	cargo test $(QUICK) --no-run $(QUICK_UNIT) --test runs --test processes
+	$(QUICK_BUILD)
+
+quick-unit:
+	scripts/unit.sh $(QUICK) $(QUICK_UNIT)
+
+quick-sim:
+	$(TARGET)/quick/sim --seed 1 --virtual-seconds 5 --requests 1 --faults 1
+	scripts/chosen.sh run runs $(QUICK)
+
+quick-processes:
+	RUST_TEST_THREADS=$(JOBS) scripts/chosen.sh run processes $(QUICK)
 
 scale:                        ## placement with 100 simulated stores: 200,000 regions, and a terabyte on each
 	SCALE=1 cargo test --quiet --release -p placement --lib scale:: -- --nocapture
 
-lint:                         ## format, clippy, documentation, and a program that uses the released crates
+lint:                         ## format, clippy and documentation
 	cargo fmt --all --check
 	cargo fmt --manifest-path tests/raft_mixed/Cargo.toml --check
 	cargo fmt --manifest-path components/raft/fuzz/Cargo.toml --check
-	cargo fmt $(RELEASED) --check
 	cargo clippy --quiet $(ALL) --all-targets -- -D warnings
-	cargo clippy --quiet $(ALL) --test processes -- -D warnings
-	cargo clippy --quiet $(MIXED) --all-features --all-targets -- -D warnings
-	cargo clippy --quiet $(RELEASED) --target-dir $(TARGET)/released/client -- -D warnings
+	cargo clippy --quiet $(MIXED) --all-targets -- -D warnings
 	RUSTDOCFLAGS="-D warnings" cargo doc --quiet --no-deps $(ALL)
 
 lint-scripts: needs-lint-scripts ## every shell script, the workflows, and the manual's examples
@@ -91,11 +116,16 @@ lint-commits:                 ## the subjects of the last commit, and of those s
 
 compile:                      ## the binary and the tests, in the dev profile
 	cargo test --quiet $(ALL) --no-run --tests
-	cargo test --quiet $(ALL) --no-run --test processes
 
-unit:                         ## every crate, the layout and the simulator
-	cargo test --quiet $(ALL) --tests --no-fail-fast
+unit:                         ## the tests of every crate, and the layout
+	scripts/unit.sh $(ALL) --tests
+
+doctests:
 	cargo test --quiet $(ALL) --doc
+
+sim:                          ## the simulator's scenarios, and its first seeds
+	@scripts/chosen.sh check runs $(ALL)
+	cargo test --quiet $(ALL) --test runs
 
 mixed:                        ## our Raft core and another implementation in one cluster
 	cargo test --quiet $(MIXED)
@@ -105,14 +135,13 @@ PROCESSES := cargo test $(ALL) --test processes --
 HEAVY     := overload:: commands::answers:: regions::sessions:: networks::slow_move::
 # These need other programs, and have targets of their own.
 APART     := clients:: upgrades::rolling:: disks::full:: tikv:: backups::s3:: console:: deployments::
-# Most process tests wait for stores, so a core serves several of them.
-JOBS      ?= $(shell echo $$((3 * $$(nproc))))
 
 ifeq ($(TEST_TIER),full)
 processes s3 console deployments: export SHEAF_BIN = $(SHEAF)
 endif
 
 processes: needs-processes compile ## real stores, side by side (JOBS=1 for one after the other)
+	@scripts/chosen.sh check processes $(ALL)
 	$(PROCESSES) --test-threads $(JOBS) $(addprefix --skip ,$(HEAVY) $(APART))
 	$(PROCESSES) --test-threads 2 $(HEAVY)
 
@@ -195,7 +224,7 @@ bench: bench-curve            ## Sheaf beside TiKV and etcd, if they are on the 
 	$(MEASURE) table $(ARGS)
 
 bench-curve: build            ## the cost of a request over 1 to 100,000 regions; writes its table and picture for benchmarks.md
-	$(MEASURE) curve
+	$(MEASURE) alone regions
 
 bench-large: build            ## the large tier: gigabytes, and 20 minutes of load for each system; two hours and 25 GB of disk
 	$(MEASURE) large $(ARGS)
@@ -209,6 +238,3 @@ bench-bulk: needs-examples build ## a transaction of 30 MB through client-go, be
 
 bench-counts: needs-bench-counts setup ## instructions, cache misses, allocations and copies per request, against a budget (LOADS="put-1000")
 	cargo run --quiet --release -p counts -- $(TARGET)/counts $(LOADS)
-
-bench-raft:                   ## the Raft core beside another implementation
-	cargo bench $(MIXED) --all-features

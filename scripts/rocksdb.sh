@@ -4,7 +4,7 @@
 # The crate compiles 340 files one by one, and so reads the same headers 340 times. This script joins them into a few, and
 # does not optimise the parts that a store never runs, or runs only when it starts.
 #
-# `rocksdb.sh COMMAND…` is for the demo: it optimises no part, which halves the time, and only that command links the result.
+# `rocksdb.sh COMMAND…` is for the profile `quick`: it optimises no part, which halves the time. Only that command links the result.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -65,9 +65,9 @@ compile() (
 )
 
 if [ $# -gt 0 ]; then
-    # An optimised library serves as well, but a change of the library would compile the demo again.
-    [ -f "$out/cargo.toml" ] && [ ! -d "$out-demo" ] || out+=-demo
-    [ -f "$out/cargo.toml" ] || compile -O0 "for the demo alone"
+    # An optimised library serves as well, but a change of the library would compile `server` again.
+    [ -f "$out/cargo.toml" ] && [ ! -d "$out-quick" ] || out+=-quick
+    [ -f "$out/cargo.toml" ] || compile -O0 "for the demo and \`make test\`"
     ROCKSDB_LIB_DIR=$out ROCKSDB_STATIC=1 exec "$@"
 fi
 

@@ -28,8 +28,10 @@ need_root() { [ "$(id -u)" -eq 0 ] || others+=("the rights of root, for \`make $
 
 needs_of() {
     case $1 in
+    quick-processes) need tar cc:gcc ;;
     processes)
-        need openssl tar cc:gcc
+        needs_of quick-processes
+        need openssl
         if [ "$(uname)" = Linux ]; then
             need ip:iproute2 tc:iproute2 nsenter:util-linux unshare:util-linux script:bsdutils
             ! has unshare || unshare -rnm true 2>/dev/null || others+=("user namespaces: \`unshare -rnm true\` fails")

@@ -20,7 +20,7 @@ jobs:
       fail-fast: false
       matrix:
         include:
-          - { targets: unit mixed seeds, cache: dev }
+          - { targets: unit doctests sim mixed seeds, cache: dev }
           - { targets: mutants, cache: mutants }
           - { targets: scale model fuzz bench-counts, cache: searches }
           - { targets: build processes s3 console deployments, cache: release }

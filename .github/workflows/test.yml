@@ -25,7 +25,7 @@ jobs:
       matrix:
         include:
           - { targets: lint-scripts lint-clients lint-commits deny lint, cache: lint }
-          - { targets: unit mixed, cache: dev }
+          - { targets: unit doctests sim mixed, cache: dev }
           - { targets: processes s3 console deployments, cache: dev }
     steps:
       - uses: actions/checkout@v4
