@@ -1,7 +1,5 @@
 //! The sizes of files.
 
-use std::collections::BTreeMap;
-
 use crate::{assert_none, files, read, relative};
 
 /// The most lines of a source file, without its tests.
@@ -22,7 +20,6 @@ fn is_test(path: &str) -> bool {
 
 #[test]
 fn no_file_is_too_long() {
-    let mut sizes: BTreeMap<String, usize> = BTreeMap::new();
     let mut violations = Vec::new();
     for path in files(&[".rs"]) {
         let name = relative(&path);
@@ -30,15 +27,9 @@ fn no_file_is_too_long() {
             continue;
         }
         let lines = lines_without_tests(&read(&path));
-        let room = name.split("/src/").next().unwrap_or(&name).to_owned();
-        *sizes.entry(room).or_default() += lines;
         if lines > LINES_MAX {
             violations.push(format!("{name}: {lines} lines"));
         }
     }
-    for (room, lines) in &sizes {
-        println!("{lines:6} {room}");
-    }
-    println!("{:6} in all", sizes.values().sum::<usize>());
     assert_none(&format!("files of more than {LINES_MAX} lines without tests"), &violations);
 }

@@ -89,6 +89,24 @@ fn doc_comments_begin_with_a_noun_or_a_verb() {
     assert_none("doc comments that begin with a question word", &violations);
 }
 
+/// A reader who jumps to an item does not see the comment of the item above.
+#[test]
+fn no_comment_continues_another() {
+    let mut violations = Vec::new();
+    for (name, source) in sources_and(&[".proto"]) {
+        let mut was_comment = false;
+        for (number, line) in source.lines().enumerate() {
+            let text =
+                line.trim_start().strip_prefix("//").map(|text| text.trim_start_matches(['/', '!', ' ']));
+            if !was_comment && text.is_some_and(|text| text.starts_with("...") || text.starts_with('…')) {
+                violations.push(format!("{name}:{}: {}", number + 1, line.trim()));
+            }
+            was_comment = text.is_some();
+        }
+    }
+    assert_none("comments that begin in the middle of a sentence", &violations);
+}
+
 #[test]
 fn comments_and_texts_use_plain_words() {
     let mut violations = Vec::new();

@@ -2,6 +2,7 @@
 //!
 //! `cargo tidy` runs them. Each check collects all violations before it fails, so that one run shows them all.
 
+mod budgets;
 mod dependencies;
 mod documents;
 mod files;
