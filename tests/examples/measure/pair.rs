@@ -82,7 +82,7 @@ async fn run(command: &str, arguments: &[String]) -> Result<Vec<Sample>> {
         .context("cannot run setsid")?;
     let generator = child.id().context("the child has ended")?;
     let mut lines = BufReader::new(child.stderr.take().context("the child has no stderr")?).lines();
-    let (mut samples, mut last_line, mut before) = (Vec::new(), String::new(), (Instant::now(), 0.0));
+    let (mut samples, mut messages, mut before) = (Vec::new(), String::new(), (Instant::now(), 0.0));
     while let Some(line) = lines.next_line().await? {
         let now = (Instant::now(), cpu_seconds_of_children(generator));
         let rate = line.split_whitespace().nth(1).and_then(|word| word.parse().ok());
@@ -90,9 +90,12 @@ async fn run(command: &str, arguments: &[String]) -> Result<Vec<Sample>> {
             let cores = (now.1 - before.1) / (now.0 - before.0).as_secs_f64();
             samples.push(Sample { time: before.0..now.0, per_second, cores });
         }
-        (before, last_line) = (now, line);
+        if rate.is_none() {
+            messages += &format!("\n{line}");
+        }
+        before = now;
     }
-    ensure!(child.wait().await?.success(), "`{command}` failed: {last_line}");
+    ensure!(child.wait().await?.success(), "`{command}` failed:{messages}");
     // The first interval may include the start of the stores, and the last one their end.
     samples.pop();
     let samples = Vec::from_iter(samples.into_iter().skip(1));
