@@ -27,11 +27,9 @@ check: lint-commits           ## the everyday command: format, layout, and Clipp
 	scripts/check.sh $(BASE) $(CRATES)
 
 # Cargo adds the features of dev-dependencies only if it builds a test. With the smallest one, this is the binary of `make test`.
-QUICK_BUILD := cargo build $(QUICK) --bin sheaf --test mutants
-
 demo:                         ## three stores under load, until Ctrl-C (ARGS="--exit-after 10s" ends by itself)
 	@scripts/setup.sh
-	scripts/rocksdb.sh $(QUICK_BUILD)
+	scripts/rocksdb.sh cargo build $(QUICK) --bin sheaf --test mutants
 	@echo "this binary is quick to compile and slow to run: \`make build\` makes the one to measure and to install"
 	$(TARGET)/quick/sheaf demo $(ARGS)
 
@@ -72,9 +70,9 @@ JOBS ?= $(shell echo $$((3 * $$(nproc))))
 # The steps of `make test`, which gives them their RocksDB. `it` has the scripts of Raft.
 QUICK_UNIT := --lib --test it --test tidy
 
+# Cargo builds the binary `sheaf` for the sake of `--test server`.
 quick-compile:
-	cargo test $(QUICK) --no-run $(QUICK_UNIT) --test runs --test processes
-	$(QUICK_BUILD)
+	cargo test $(QUICK) --no-run $(QUICK_UNIT) --test runs --test processes --test server
 
 quick-unit:
 	scripts/unit.sh $(QUICK) $(QUICK_UNIT)
