@@ -91,7 +91,6 @@ impl Store {
         let last_record = last_sequence(&*ports.kv, &records)?;
         let lost_stores = LostStores::load(&*ports.log, ports.clock.monotonic())?;
         let version = ActiveVersion::load(&*ports.log)?;
-        ports.kv.use_version(version.get())?;
         let transport = Arc::clone(&ports.transport);
         let shared = share(config, ident, ports, first_actor, last_record, lost_stores, version);
         let endings = ending_peers(&records);

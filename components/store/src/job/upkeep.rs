@@ -241,7 +241,6 @@ impl Worker for Upkeep {
                 UpkeepMail::Removed(removed) => self.trash.push(*removed),
                 UpkeepMail::RaiseVersion(version) => {
                     let saved = self.parts.version.raise(&*self.parts.log, version);
-                    let saved = saved.and_then(|()| self.parts.kv.use_version(version));
                     self.parts.damage.or_fatal("save the cluster version", saved);
                 }
             }
