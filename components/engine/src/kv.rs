@@ -3,7 +3,6 @@
 use std::{ops::ControlFlow, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use types::ClusterVersion;
 
 use crate::{DiskAction, Error, Result};
 
@@ -183,11 +182,6 @@ pub trait KvEngine: Send + Sync {
 
     /// Returns the bytes that this engine's files take.
     fn disk_bytes(&self) -> u64;
-
-    /// Lets the engine write the files of a cluster version, until it is dropped.
-    fn use_version(&self, _version: ClusterVersion) -> Result<()> {
-        Ok(())
-    }
 
     /// Begins to free the space of deleted data, and returns at once. No read sees a difference.
     fn reclaim(&self, _effort: Reclaim) {}

@@ -28,7 +28,7 @@ pub struct Options {
     pub compaction_thread_count: u8,
     /// The size at which a compaction begins a new table file. A compaction may need room for 25 of them.
     pub table_bytes: u64,
-    /// The size from which values go to blob files, once the cluster version allows that; zero: never.
+    /// The size from which values go to blob files; zero: never.
     pub blob_bytes_min: u64,
     /// Options of the KV in RocksDB's own words, which replace ours. Tests force rare states with them.
     pub variant: String,

@@ -125,7 +125,6 @@ fn flushes_that_rocksdb_begins_by_itself_leave_that_of_the_store_due() {
 fn a_scan_for_sizes_has_every_key_and_no_value_of_a_blob_file() {
     let (folder, large) = (TempDir::new().unwrap(), vec![7; 2_000]);
     let (kv, mut batch) = (open(&folder), KvBatch::new());
-    kv.use_version(types::ClusterVersion::LATEST).unwrap();
     for (key, value) in [(b"a", &b"small"[..]), (b"b", &large), (b"c", &large), (b"e", &large)] {
         batch.put(&[key], &[value]);
     }

@@ -204,7 +204,6 @@ fn the_deletion_of_a_small_range_does_not_read_each_large_value() {
     };
     let folder = TempDir::new().unwrap();
     let kv = open(&folder);
-    kv.use_version(types::ClusterVersion::LATEST).unwrap();
     kv.write(&batch_of(0..101, Some(&[7; 2_000]))).and_then(|()| kv.flush()).unwrap();
     let before = read_count();
     kv.write(&range_deletion(0..100)).unwrap();

@@ -5,7 +5,7 @@ use std::{fs, ops::Range, path::PathBuf, thread};
 use engine::{Error, KvBatch, KvEngine, Reclaim};
 use engine_rocks::{Options, RocksKv};
 use tempfile::TempDir;
-use types::{ClusterVersion, Random};
+use types::Random;
 
 use crate::{
     buffers::scan,
@@ -17,11 +17,13 @@ const VALUE_BYTES: usize = 4_096;
 /// Nine of ten keys.
 const DELETED: Range<u64> = 400..7_600;
 
-fn open(folder: &TempDir, version: ClusterVersion) -> RocksKv {
-    let kv = RocksKv::open(folder.path(), &Options { table_bytes: 8 << 20, ..Options::default() })
-        .expect("the KV opens");
-    kv.use_version(version).expect("it takes the version");
-    kv
+/// The sizes from which values go to blob files.
+const IN_TABLES: u64 = 0;
+const IN_BLOBS: u64 = 1 << 10;
+
+fn open(folder: &TempDir, blob_bytes_min: u64) -> RocksKv {
+    RocksKv::open(folder.path(), &Options { table_bytes: 8 << 20, blob_bytes_min, ..Options::default() })
+        .expect("the KV opens")
 }
 
 /// Writes values that do not compress. Returns the size on disk.
@@ -44,11 +46,11 @@ fn assert_shrinks(kv: &RocksKv, peak_bytes: u64, pair_count: u64) {
 }
 
 /// Runs a test with values in tables, and with values in blob files.
-fn in_both_versions(test: impl Fn(&TempDir, ClusterVersion) + Sync) {
+fn in_both_places(test: impl Fn(&TempDir, u64) + Sync) {
     thread::scope(|scope| {
-        for version in [ClusterVersion::OLDEST_STORED, ClusterVersion::LATEST] {
+        for blob_bytes_min in [IN_TABLES, IN_BLOBS] {
             let test = &test;
-            scope.spawn(move || test(&tempfile::tempdir().expect("a folder"), version));
+            scope.spawn(move || test(&tempfile::tempdir().expect("a folder"), blob_bytes_min));
         }
     });
 }
@@ -60,10 +62,10 @@ fn blob_files(folder: &TempDir) -> Vec<PathBuf> {
 
 #[test]
 fn deleted_keys_leave_the_disk_without_a_flush_by_the_caller() {
-    in_both_versions(|folder, version| {
-        let kv = open(folder, version);
+    in_both_places(|folder, blob_bytes_min| {
+        let kv = open(folder, blob_bytes_min);
         let peak_bytes = fill(&kv, VALUE_BYTES);
-        assert_eq!(blob_files(folder).is_empty(), version == ClusterVersion::OLDEST_STORED);
+        assert_eq!(blob_files(folder).is_empty(), blob_bytes_min == IN_TABLES);
         delete(&kv, (0..PAIR_COUNT).filter(|number| number % 10 != 0));
         assert_shrinks(&kv, peak_bytes, PAIR_COUNT / 10);
     });
@@ -71,8 +73,8 @@ fn deleted_keys_leave_the_disk_without_a_flush_by_the_caller() {
 
 #[test]
 fn a_deleted_range_leaves_the_disk_after_a_restart_too() {
-    in_both_versions(|folder, version| {
-        let kv = open(folder, version);
+    in_both_places(|folder, blob_bytes_min| {
+        let kv = open(folder, blob_bytes_min);
         let peak_bytes = fill(&kv, VALUE_BYTES);
         // The snapshot keeps this run from dropping the pairs.
         let before = kv.snapshot();
@@ -80,7 +82,7 @@ fn a_deleted_range_leaves_the_disk_after_a_restart_too() {
         kv.flush().unwrap();
         assert_eq!(scan(&*before, [b"", b""], false, u64::MAX).len() as u64, PAIR_COUNT);
         drop((kv, before));
-        assert_shrinks(&open(folder, version), peak_bytes, PAIR_COUNT / 10);
+        assert_shrinks(&open(folder, blob_bytes_min), peak_bytes, PAIR_COUNT / 10);
     });
 }
 
@@ -92,20 +94,20 @@ fn delete(kv: &RocksKv, numbers: impl Iterator<Item = u64>) {
 
 #[test]
 fn deleted_keys_leave_the_disk_after_a_restart_too() {
-    in_both_versions(|folder, version| {
-        let kv = open(folder, version);
+    in_both_places(|folder, blob_bytes_min| {
+        let kv = open(folder, blob_bytes_min);
         let (peak_bytes, before) = (fill(&kv, VALUE_BYTES), kv.snapshot());
         delete(&kv, DELETED);
         kv.flush().unwrap();
         drop((kv, before));
-        assert_shrinks(&open(folder, version), peak_bytes, PAIR_COUNT / 10);
+        assert_shrinks(&open(folder, blob_bytes_min), peak_bytes, PAIR_COUNT / 10);
     });
 }
 
 #[test]
 fn a_few_large_values_among_many_small_ones_leave_the_disk() {
-    in_both_versions(|folder, version| {
-        let (kv, mut batch) = (open(folder, version), KvBatch::new());
+    in_both_places(|folder, blob_bytes_min| {
+        let (kv, mut batch) = (open(folder, blob_bytes_min), KvBatch::new());
         (0..20 * PAIR_COUNT)
             .for_each(|number| batch.put(&[&key(number / 20), &number.to_be_bytes()], &[b"x"]));
         kv.write(&batch).unwrap();
@@ -117,8 +119,8 @@ fn a_few_large_values_among_many_small_ones_leave_the_disk() {
 
 #[test]
 fn values_that_small_ones_have_replaced_leave_the_disk() {
-    in_both_versions(|folder, version| {
-        let kv = open(folder, version);
+    in_both_places(|folder, blob_bytes_min| {
+        let kv = open(folder, blob_bytes_min);
         let peak_bytes = fill(&kv, VALUE_BYTES);
         fill(&kv, 8);
         assert_shrinks(&kv, peak_bytes, PAIR_COUNT);
@@ -144,7 +146,7 @@ fn deletions_count_although_rocksdb_flushes_them_by_itself() {
 fn large_values_that_no_sample_has_leave_a_full_disk() {
     for is_range in [false, true] {
         let (folder, mut batch) = (tempfile::tempdir().unwrap(), KvBatch::new());
-        let (kv, count) = (open(&folder, ClusterVersion::LATEST), if is_range { 700 } else { 4 });
+        let (kv, count) = (open(&folder, IN_BLOBS), if is_range { 700 } else { 4 });
         (1_000..100_000).for_each(|number| batch.put(&[&key(number)], &[b"x"]));
         let random = &mut Random::new(1);
         for number in 0..count {
@@ -166,7 +168,7 @@ fn large_values_that_no_sample_has_leave_a_full_disk() {
 #[test]
 fn a_deleted_range_leaves_the_disk_after_a_snapshot_that_outlasts_a_pass() {
     let folder = tempfile::tempdir().unwrap();
-    let kv = open(&folder, ClusterVersion::OLDEST_STORED);
+    let kv = open(&folder, IN_TABLES);
     let (peak_bytes, pin) = (fill(&kv, VALUE_BYTES), kv.snapshot());
     kv.write(&range_deletion(DELETED)).unwrap();
     kv.reclaim(Reclaim::All);
@@ -179,8 +181,8 @@ fn a_deleted_range_leaves_the_disk_after_a_snapshot_that_outlasts_a_pass() {
 
 #[test]
 fn overwritten_values_leave_a_full_disk() {
-    in_both_versions(|folder, version| {
-        let kv = open(folder, version);
+    in_both_places(|folder, blob_bytes_min| {
+        let kv = open(folder, blob_bytes_min);
         let live_bytes = fill(&kv, VALUE_BYTES);
         fill(&kv, VALUE_BYTES);
         eventually("the space to come back", || {
@@ -192,8 +194,8 @@ fn overwritten_values_leave_a_full_disk() {
 
 #[test]
 fn replaced_values_leave_the_disk_on_request() {
-    in_both_versions(|folder, version| {
-        let kv = open(folder, version);
+    in_both_places(|folder, blob_bytes_min| {
+        let kv = open(folder, blob_bytes_min);
         let peak_bytes = fill(&kv, VALUE_BYTES);
         assert!(fill(&kv, 8) > peak_bytes);
         kv.reclaim(Reclaim::All);
@@ -206,7 +208,7 @@ fn replaced_values_leave_the_disk_on_request() {
 #[test]
 fn a_lost_blob_file_is_found_and_its_values_fail() {
     let folder = tempfile::tempdir().unwrap();
-    let kv = open(&folder, ClusterVersion::LATEST);
+    let kv = open(&folder, IN_BLOBS);
     fill(&kv, VALUE_BYTES);
     assert!(matches!(kv.snapshot().without_waiting().get(&key(7)), Err(Error::WouldWait)));
     kv.inspect().unwrap();

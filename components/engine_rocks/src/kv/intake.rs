@@ -88,12 +88,13 @@ impl Intake {
         database: Arc<Database>,
         health: Arc<Health>,
         buffer_bytes: usize,
+        dead: DeadBytes,
         reports: Sender<Option<Probe>>,
     ) -> io::Result<Intake> {
         let writer =
             Writer { inserter: Inserter::start(Arc::clone(&database))?, closed: Vec::new(), unseen_bytes: 0 };
         Ok(Intake {
-            dead: DeadBytes::load(database.db.path(), &database.db),
+            dead,
             written_bytes: 0.into(),
             flushed_sequence: database.db.latest_sequence_number().into(),
             database,

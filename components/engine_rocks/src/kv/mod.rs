@@ -33,13 +33,12 @@ use engine::{
 };
 use parking_lot::Mutex;
 use rocksdb::{IngestExternalFileOptions, ReadOptions, ReadTier, WriteBatch, WriteOptions};
-use types::{ClusterVersion, Feature};
 
 use self::{
     empty::{Prober, REPORTS_MAX},
     intake::Intake,
     layers::Purpose,
-    reclaim::Reclaimer,
+    reclaim::{DeadBytes, Reclaimer},
     snapshot::{NoSnapshot, Snapshot},
     spool::SpoolFile,
     staged::{Staging, folder_in, link_all, synced_paths},
@@ -69,8 +68,6 @@ pub struct RocksKv {
     reclaimer: Reclaimer,
     _prober: Prober,
     read_options: ReadOptions,
-    /// Zero: no value goes to a blob file.
-    blob_bytes_min: u64,
     /// Bytes of keys and values that were written before the last finished flush began.
     flushed_bytes: AtomicU64,
 }
@@ -94,15 +91,19 @@ impl RocksKv {
     /// Opens the KV in this folder, or creates it. Fails if the files are damaged.
     pub fn open(path: &Path, options: &Options) -> Result<RocksKv> {
         let lock = FolderLock::take(path)?;
-        let (db, files) = Files::open(path, &options.kv()?, options, options.compaction_thread_count)?;
+        // A salvage shares the other options, and leaves values in their tables.
+        let mut kv_options = options.kv()?;
+        kv_options.set_enable_blob_files(options.blob_bytes_min > 0);
+        let (db, files) = Files::open(path, &kv_options, options, options.compaction_thread_count)?;
         let database = Arc::new(Database { db, files, _lock: lock });
         let health = Arc::new(Health::default());
         let staging = Staging::open(path, options.staged()?, Arc::clone(&health))?;
         let buffer_bytes = options.kv_memtable_bytes / BUFFERS_PER_MEMTABLE;
+        let dead = DeadBytes::load(&database.db, options.blob_bytes_min);
         let failed = |failure| error::of(DiskAction::Open, failure);
         let reports = crossbeam_channel::bounded(REPORTS_MAX);
         let intake =
-            Intake::start(Arc::clone(&database), Arc::clone(&health), buffer_bytes, reports.0.clone());
+            Intake::start(Arc::clone(&database), Arc::clone(&health), buffer_bytes, dead, reports.0.clone());
         let intake = Arc::new(intake.map_err(failed)?);
         let throttle = Arc::new(Throttle::new(options));
         let reclaimer = Reclaimer::start(
@@ -121,7 +122,6 @@ impl RocksKv {
             intake,
             throttle,
             read_options: ReadOptions::default(),
-            blob_bytes_min: options.blob_bytes_min,
             flushed_bytes: AtomicU64::new(0),
         })
     }
@@ -269,14 +269,6 @@ impl KvEngine for RocksKv {
 
     fn disk_bytes(&self) -> u64 {
         folder::disk_bytes(self.database.files.path())
-    }
-
-    fn use_version(&self, version: ClusterVersion) -> Result<()> {
-        if self.blob_bytes_min > 0 && version.has(Feature::BlobFiles) {
-            self.intake.dead.blob_bytes_min.store(self.blob_bytes_min, Ordering::Relaxed);
-            self.database.db.want_options(&[("enable_blob_files", "true")]);
-        }
-        Ok(())
     }
 
     fn reclaim(&self, effort: Reclaim) {

@@ -7,7 +7,7 @@ use std::{collections::BTreeSet, fs, mem, path::Path, thread, time::Duration};
 
 use bytes::Bytes;
 use engine::{Error, KvEngine, LogBatch, LogEngine, LogWrite, Result};
-use types::{Chain, ClusterVersion, Entry, EntryKind, Index, RegionId, Term};
+use types::{Chain, Entry, EntryKind, Index, RegionId, Term};
 
 use super::{
     device::Device,
@@ -156,8 +156,7 @@ impl<E> Supervised<'_, E> {
 }
 
 fn open_kv(device: &Device) -> Result<RocksKv> {
-    let kv = RocksKv::open(&device.path(), &device.options(TABLE_BYTES))?;
-    kv.use_version(ClusterVersion::LATEST).map(|()| kv)
+    RocksKv::open(&device.path(), &device.options(TABLE_BYTES))
 }
 
 /// Returns a KV whose pairs lie in the last level.

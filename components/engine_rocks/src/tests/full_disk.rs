@@ -2,7 +2,7 @@
 
 use engine::{KvBatch, KvEngine, Result};
 use script::by_tier;
-use types::{ClusterVersion, Random};
+use types::Random;
 
 use super::{
     device::Device,
@@ -20,7 +20,6 @@ const LARGE: usize = 1_024;
 fn filled(len_of: impl Fn(u64) -> Option<usize>) -> Result<(Device, RocksKv)> {
     let device = Device::new(64 << 20);
     let kv = RocksKv::open(&device.path(), &device.options(TABLE_BYTES))?;
-    kv.use_version(ClusterVersion::LATEST)?;
     write(&kv, 0..COUNT, len_of)?;
     reclaim_all(&kv)?;
     Ok((device, kv))
@@ -127,9 +126,8 @@ fn options_that_change_on_a_completely_full_device_are_set_again() -> Result<()>
     let device = Device::new(8 << 20);
     let kv = RocksKv::open(&device.path(), &device.options(TABLE_BYTES))?;
     leave_room(&device, &kv, 0)?;
-    kv.use_version(ClusterVersion::LATEST)?;
     assert!(device.has_overflowed());
     device.make_room();
     (0..8).try_for_each(|_| write(&kv, 0..10, |_| Some(SMALL)))?;
-    until(&kv, || kv.stats().level0_count == 0 && device.has_options(&["enable_blob_files=true"]))
+    until(&kv, || kv.stats().level0_count == 0 && device.has_options(&["disable_auto_compactions=false"]))
 }

@@ -36,7 +36,7 @@ const ESTIMATES_BYTES_MAX: usize = 512 << 10;
 pub(in crate::kv) struct DeadBytes {
     folder: PathBuf,
     /// The size from which values go to blob files.
-    pub(in crate::kv) blob_bytes_min: AtomicU64,
+    blob_bytes_min: u64,
     /// The deleted ranges that no compaction has followed.
     pub(super) ranges: Mutex<Spans>,
     /// The sequence number of the last of them.
@@ -62,7 +62,8 @@ struct Estimate {
 
 impl DeadBytes {
     /// Reads the files of a folder, as far as it can.
-    pub(in crate::kv) fn load(folder: &Path, db: &Db) -> DeadBytes {
+    pub(in crate::kv) fn load(db: &Db, blob_bytes_min: u64) -> DeadBytes {
+        let folder = db.path();
         let saved = [RANGES_FILE, ESTIMATES_FILE].map(|name| fs::read(folder.join(name)).unwrap_or_default());
         let (mut rest, mut ranges) = (saved[0].as_slice(), Spans::default());
         while let (Some(start), Some(end)) = (take_key(&mut rest), take_key(&mut rest)) {
@@ -74,7 +75,7 @@ impl DeadBytes {
             std::iter::from_fn(|| Estimate::take(&mut rest)).filter(|it| *it.sequences.start() <= sequence);
         DeadBytes {
             folder: folder.to_owned(),
-            blob_bytes_min: u64::MAX.into(),
+            blob_bytes_min: if blob_bytes_min == 0 { u64::MAX } else { blob_bytes_min },
             ranges: Mutex::new(ranges),
             ranges_sequence: sequence.into(),
             may_miss: true.into(),
@@ -106,7 +107,7 @@ impl DeadBytes {
         for at in 0..2 {
             let mut neighbours = Vec::new();
             for key in std::iter::from_fn(|| self.samples.lock()[at].next_unread()).take(sample::KEYS_MAX) {
-                let old = sample::read_old(db, &key, self.blob_bytes_min.load(Relaxed), &mut neighbours);
+                let old = sample::read_old(db, &key, self.blob_bytes_min, &mut neighbours);
                 let sample = &mut self.samples.lock()[at];
                 sample.set_old(&key, old);
                 self.may_miss.fetch_or(!sample.is_complete(), Relaxed);
@@ -118,7 +119,7 @@ impl DeadBytes {
     pub(super) fn unflushed(&self) -> Dead {
         let mut sum = Dead::default();
         for sample in &*self.samples.lock() {
-            sample.estimates(self.blob_bytes_min.load(Relaxed)).for_each(|(_, dead)| sum += dead);
+            sample.estimates(self.blob_bytes_min).for_each(|(_, dead)| sum += dead);
         }
         sum
     }
@@ -128,7 +129,7 @@ impl DeadBytes {
         let sequences = self.sampled_from.swap(sequence, Relaxed) + 1..=sequence;
         let samples = self.samples.lock().each_mut().map(|sample| sample.take(sequence));
         let mut estimates = self.estimates.lock();
-        for (key, dead) in samples.iter().flat_map(|it| it.estimates(self.blob_bytes_min.load(Relaxed))) {
+        for (key, dead) in samples.iter().flat_map(|it| it.estimates(self.blob_bytes_min)) {
             estimates.push(Estimate { key: key.to_vec(), sequences: sequences.clone(), dead });
         }
         while estimates.len() > 1
