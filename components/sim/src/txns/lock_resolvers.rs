@@ -19,7 +19,7 @@ use futures::{future::join, task::AtomicWaker};
 use placement::MoveSafePoints;
 use store::Store;
 use types::{
-    ClusterSettings, Feature, KeyRange, RegionId, WallTime,
+    ClusterSettings, KeyRange, RegionId, WallTime,
     txn::{CheckStatus, Lock, SafePoints, Status, Timestamp, TxnCommand, TxnOutcome},
 };
 
@@ -132,10 +132,6 @@ impl OwnStore for Process {
 
     fn are_timestamps_ahead(&self) -> bool {
         self.store.newest_timestamp().time() > self.wall()
-    }
-
-    fn has_transactions(&self) -> bool {
-        self.store.cluster_version().has(Feature::Transactions)
     }
 
     async fn find_locks(&self, range: KeyRange) -> Result<(Vec<Lock>, Option<KeyRange>), Failure> {
