@@ -6,7 +6,6 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use types::{ClusterVersion, Feature};
 use xxhash_rust::xxh3::xxh3_64;
 
 const KEY_LOW: u8 = 0xf9;
@@ -15,21 +14,22 @@ const KEY: [u8; 2] = [KEY_LOW, KEY_HIGH];
 
 pub const FIELD_BYTES: usize = KEY.len() + size_of::<u64>();
 
-/// Generated clients make their codecs without arguments, so the choice belongs to the process.
-static IS_SENT: AtomicBool = AtomicBool::new(false);
+/// Stores share the generated clients with other programs, whose requests carry no checksum. Those clients make their codecs
+/// without arguments, so the choice belongs to the process.
+static IS_STORE: AtomicBool = AtomicBool::new(false);
 
 /// The error of a message that has changed on its way.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("a message was corrupted in transit: its checksum is wrong or missing")]
 pub(crate) struct Damaged;
 
-/// Lets the requests of this process carry checksums, once its cluster has a version with them.
-pub fn use_version(version: ClusterVersion) {
-    IS_SENT.fetch_or(version.has(Feature::Checksums), Ordering::Relaxed);
+/// Lets all further requests of this process carry checksums.
+pub fn send_as_store() {
+    IS_STORE.store(true, Ordering::Relaxed);
 }
 
 pub(crate) fn is_sent() -> bool {
-    IS_SENT.load(Ordering::Relaxed)
+    IS_STORE.load(Ordering::Relaxed)
 }
 
 /// Returns the field that goes before an encoded message.

@@ -172,7 +172,7 @@ impl Parts {
         };
         let (store, mut actors) =
             Store::open(config, ident, ports, ActorId(0)).map_err(|error| not_opened(&self.path, &error))?;
-        proto::checksum::use_version(store.cluster_version());
+        proto::checksum::send_as_store();
         // The marker may be an older copy.
         self.state.data_dir.raise_format(store.cluster_version()).map_err(|error| failed(&error))?;
         let key_mode = rows.key_mode.unwrap_or_default();
@@ -237,7 +237,6 @@ async fn keep_settings(mut changes: watch::Receiver<ClusterSettings>, log: Arc<d
         else {
             return;
         };
-        proto::checksum::use_version(settings.cluster_version);
         written.clone_from(&settings);
         let log = Arc::clone(&log);
         if let Ok(Err(error)) = spawn_blocking(move || LocalRows::write_settings(&*log, settings)).await {
