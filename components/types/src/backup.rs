@@ -96,7 +96,7 @@ pub struct OpenRestore {
     /// The cluster of the backup.
     pub origin: String,
     pub range: KeyRange,
-    /// The fencing token of the command that may write: a timestamp of the cluster. Zero below cluster version 3.
+    /// The fencing token of the command that may write: a timestamp of the cluster. Zero in a record of format 2.
     pub owner: u64,
     pub stage: RestoreStage,
 }
@@ -116,7 +116,7 @@ pub enum RestoreStage {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Restores {
     pub open: Option<OpenRestore>,
-    /// The number of changes of `open` from cluster version 3 on.
+    /// The number of changes of `open`. Format 2 has not counted them.
     pub revision: u64,
 }
 
@@ -134,7 +134,7 @@ impl Restores {
 }
 
 impl CutStep {
-    /// The time of a hold at one site, and of every hold in a binary of version 2.
+    /// The time of a hold at one site.
     pub const HOLD_MIN: Duration = Duration::from_millis(200);
     /// The longest hold. It is shorter than the timeouts of clients.
     pub const HOLD_MAX: Duration = Duration::from_millis(1_500);

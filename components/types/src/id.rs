@@ -59,7 +59,7 @@ impl ClusterId {
         PeerId(self.peer_base() + number)
     }
 
-    /// Returns the number behind a peer id. An older binary uses the number itself as the id.
+    /// Returns the number behind a peer id. The oldest stored peers have the number itself as their id.
     #[must_use]
     pub fn number_of(self, peer_id: PeerId) -> u64 {
         peer_id.0.checked_sub(self.peer_base()).unwrap_or(peer_id.0)
@@ -72,7 +72,7 @@ impl ClusterId {
     }
 
     /// Returns a number below 2^48, so that JavaScript reads peer ids exactly. Unless it is zero, it leaves the first 2^24 ids
-    /// to older binaries.
+    /// to such peers.
     fn peer_base(self) -> u64 {
         (self.0 >> 40) << 24
     }

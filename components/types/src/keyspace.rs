@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use crate::{
-    ClusterSettings, Feature, KeyMode, KeyRange,
+    ClusterSettings, KeyMode, KeyRange,
     memcomparable::{decode_key, encode_key},
 };
 
@@ -118,8 +118,6 @@ impl ClusterSettings {
         let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_".contains(&byte);
         if self.key_mode != KeyMode::Keyspaces {
             Err("keyspaces need a cluster that `sheaf init --keys keyspaces` has initialised".to_owned())
-        } else if !self.cluster_version.has(Feature::Keyspaces) {
-            Err("a new keyspace needs cluster version 3: run `sheaf upgrade finalize`".to_owned())
         } else if !(1..=NAME_BYTES_MAX).contains(&name.len()) || !name.bytes().all(is_plain) {
             Err(format!("the name of a keyspace has 1 to {NAME_BYTES_MAX} letters, digits, \"-\" and \"_\""))
         } else {
@@ -150,7 +148,6 @@ impl ClusterSettings {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ClusterVersion;
 
     #[test]
     fn each_key_lies_in_its_own_part_only() {
@@ -169,13 +166,7 @@ mod tests {
 
     #[test]
     fn names_and_numbers_are_unique_and_bounded() {
-        let mut settings = ClusterSettings {
-            key_mode: KeyMode::Keyspaces,
-            cluster_version: ClusterVersion(2),
-            ..ClusterSettings::default()
-        };
-        assert!(settings.check_keyspace_name("shop").unwrap_err().contains("version 3"));
-        settings.cluster_version = ClusterVersion(3);
+        let mut settings = ClusterSettings { key_mode: KeyMode::Keyspaces, ..ClusterSettings::default() };
         let mut add = |id, name: &str| settings.add_keyspace(Keyspace { id, name: name.to_owned() }).is_ok();
         assert!(add(7, "shop") && add(7, "shop") && add(2, "tax"));
         for (id, name) in [

@@ -2,7 +2,7 @@
 
 use std::{fmt, time::Duration};
 
-use crate::{ClusterVersion, Feature, PeerIdentity, PeerRole, StoreId, WallTime};
+use crate::{PeerIdentity, PeerRole, StoreId, WallTime};
 
 /// An order that holds for a region. A region has at most one of each kind.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -127,16 +127,5 @@ impl PinTime {
             PinTime::For(time) => Some(time),
             PinTime::UntilReleased => None,
         }
-    }
-
-    /// Refuses a pin that the cluster cannot keep.
-    pub fn check(self, version: ClusterVersion) -> Result<(), String> {
-        if self.is_demanded() && !version.has(Feature::Pins) {
-            return Err(format!(
-                "pins need cluster version {}: see `sheaf upgrade status`",
-                Feature::Pins.since()
-            ));
-        }
-        Ok(())
     }
 }

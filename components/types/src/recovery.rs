@@ -23,7 +23,7 @@ pub struct StoreSurvey {
     pub record: Option<StoreRecord>,
     /// The answers of placement, if this store leads it and has got them.
     pub placement: Option<PlacementSurvey>,
-    /// The newest settings that this store knows, with the table of roles. `None` below cluster version 4.
+    /// The newest settings that this store knows, with the table of roles.
     pub settings: Option<Box<ClusterSettings>>,
 }
 

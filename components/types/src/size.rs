@@ -34,12 +34,6 @@ pub fn value_bytes_max(stored_key: &[u8]) -> usize {
     COMMAND_BYTES_MAX.saturating_sub(of_key(stored_key))
 }
 
-/// Returns whether a transaction of this one pair needs [`Feature::LargePrewrites`](crate::Feature::LargePrewrites).
-#[must_use]
-pub fn needs_version_3(stored_key: &[u8], value: &[u8]) -> bool {
-    value.len() + of_first_primary(stored_key) > value_bytes_max(stored_key)
-}
-
 impl Command {
     /// Returns the bytes that the command counts in budgets: its keys and values, plus a fixed number for each pair.
     #[must_use]
@@ -169,10 +163,6 @@ fn of_placement(txn: &PlacementTxn) -> usize {
         .sum()
 }
 
-fn of_first_primary(primary: &[u8]) -> usize {
-    of_key(primary) + primary.len()
-}
-
 fn of_key(key: &[u8]) -> usize {
     key.len() + PAIR_OVERHEAD_BYTES
 }
@@ -197,7 +187,6 @@ mod tests {
                 let prewrite = TxnCommand::Prewrite(Prewrite { mutations, primary, ..Prewrite::default() });
                 assert_eq!(Command::from(prewrite).is_too_large(), excess > 0);
             }
-            assert!(needs_version_3(&key, &value) && !needs_version_3(&key, &value[2 * key.len() + 17..]));
             assert_eq!(Command::Put(Pair { key, value, ttl_seconds: 0 }).is_too_large(), excess > 0);
         }
     }

@@ -5,8 +5,8 @@ use std::{collections::BTreeMap, time::Duration};
 use bytes::Bytes;
 
 use crate::{
-    Balance, Balancing, ClusterId, ClusterVersion, Feature, Incarnation, KeyRange, Keyspace, LastBackup,
-    OpenRestore, Region, Restores, Rights, StoreId, WallTime,
+    Balance, Balancing, ClusterId, ClusterVersion, Incarnation, KeyRange, Keyspace, LastBackup, OpenRestore,
+    Region, Restores, Rights, StoreId, WallTime,
     feed::{Feeds, Undated},
     memcomparable,
     txn::{SafePoints, Timestamp},
@@ -228,7 +228,7 @@ impl ClusterSettings {
     #[must_use]
     pub fn scrub_every(&self) -> Option<Duration> {
         let time = self.scrub_every.unwrap_or(Duration::from_hours(7 * 24));
-        Some(time).filter(|time| !time.is_zero() && self.cluster_version.has(Feature::Scrub))
+        Some(time).filter(|time| !time.is_zero())
     }
 
     /// Returns the time for which a region that was verified then has been waiting for the scrub.
@@ -276,11 +276,11 @@ impl ClusterSettings {
     #[must_use]
     pub fn safe_point_lag(&self, now: WallTime) -> Duration {
         let age = Duration::from_millis(now.0.saturating_sub(self.safe_points.gc.time().max(self.created).0));
-        let is_used = self.key_mode != KeyMode::Raw && self.cluster_version.has(Feature::Transactions);
-        if is_used {
-            age.saturating_sub(self.version_life() + self.version_life() / 16)
-        } else {
-            Duration::ZERO
+        match self.key_mode {
+            KeyMode::Raw => Duration::ZERO,
+            KeyMode::Txn | KeyMode::Keyspaces => {
+                age.saturating_sub(self.version_life() + self.version_life() / 16)
+            }
         }
     }
 
