@@ -353,9 +353,7 @@ impl Worker for PlacementWorker {
         let store::StoreCondition { suspected, unreachable, .. } = self.store.condition();
         self.placement_leader.on_suspected(now, &suspected);
         self.agent.on_suspected(suspected);
-        if self.store.cluster_version().has(types::Feature::LinkReports) {
-            self.agent.on_unreachable(unreachable);
-        }
+        self.agent.on_unreachable(unreachable);
         for mail in mail.drain(..) {
             self.on_mail(now, mail);
         }
@@ -514,11 +512,7 @@ fn load_of(store: &Store, events: &dyn PlacementEvents) -> StoreLoad {
         capacity_bytes,
         available_bytes,
         reserve_bytes: store.reserve_bytes(),
-        working_bytes: if store.cluster_version().has(types::Feature::WorkingRoom) {
-            store.disk_use().state.working_bytes
-        } else {
-            0
-        },
+        working_bytes: store.disk_use().state.working_bytes,
         region_count: store.region_count() as u64,
         leader_count: 0,
         is_unfit: !store.may_lead(),

@@ -28,8 +28,8 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use actor::Now;
 use types::{
-    ClusterSettings, ClusterVersion, DamagedPeer, DigestCommand, Feature, Instant, LeaderReport, PeerId,
-    PeerIdentity, Region, RegionId, Split, StoreId, StoreLoad, StoreRecord, Term, WallTime,
+    ClusterSettings, ClusterVersion, DamagedPeer, DigestCommand, Instant, LeaderReport, PeerId, PeerIdentity,
+    Region, RegionId, Split, StoreId, StoreLoad, StoreRecord, Term, WallTime,
 };
 
 use self::{
@@ -385,12 +385,8 @@ impl Agent {
             }
         }
         report.unreachable.clone_from(&self.unreachable);
-        if self.settings.cluster_version.has(Feature::SnapshotProgress) {
-            report.arrivals = self.locals.arrivals();
-        }
-        if self.settings.cluster_version.has(Feature::QuietHeartbeats) {
-            report.book_hash = self.book_hash;
-        }
+        report.arrivals = self.locals.arrivals();
+        report.book_hash = self.book_hash;
         report.damaged_peers = self.locals.damaged_peers();
         report.damaged_peers.truncate(REPORT_REGIONS_MAX);
         let (to, request_id) = (self.find_placement_leader(), self.new_request_id());

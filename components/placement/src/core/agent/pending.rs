@@ -180,7 +180,7 @@ impl Agent {
         for (id, pending_call) in
             self.pending_calls.iter_mut().filter(|(_, pending_call)| pending_call.timing.is_due(self.now))
         {
-            // A placement leader of an older binary does not know this call. The address book may lag behind a restart, so
+            // The placement leader would only be busy, and this refusal is final. The address book may lag behind a restart, so
             // the pending call waits.
             if let Job::Pass(LeaderCall::FinalizeUpgrade(request)) = &pending_call.job
                 && request.version > self.settings.target_version

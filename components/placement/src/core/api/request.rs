@@ -362,11 +362,10 @@ pub struct ChangeSettings {
     pub backup_max_age: Option<Duration>,
     /// A backup that has just become complete.
     pub last_backup: Option<Box<LastBackup>>,
-    /// Placement refuses it while another restore is open.
+    /// With `seen_restore_revision` it replaces the open restore, by [`types::Restores::compare_and_set`].
     pub begun_restore: Option<Box<OpenRestore>>,
-    /// Placement ignores it unless this restore is open.
+    /// The restore that ends, for the audit trail.
     pub ended_restore: Option<Box<OpenRestore>>,
-    /// With this, `begun_restore` replaces the open restore by [`types::Restores::compare_and_set`].
     pub seen_restore_revision: Option<u64>,
     pub new_keyspace: Option<Keyspace>,
     pub feeds: Option<Box<FeedsChange>>,
@@ -425,7 +424,7 @@ pub struct MoveSafePoints {
 pub struct ReportWait {
     pub waiter: txn::Timestamp,
     pub holder: txn::Timestamp,
-    /// Empty at the end of a wait, and below cluster version 4.
+    /// Empty at the end of a wait.
     pub key: Bytes,
     pub is_over: bool,
 }

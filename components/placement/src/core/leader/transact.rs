@@ -3,7 +3,7 @@
 //! after the commit.
 
 use telemetry::names;
-use types::{ClusterSettings, Feature, Region, RegionId, StoreRecord, StoreState};
+use types::{ClusterSettings, Region, RegionId, StoreRecord, StoreState};
 
 use super::{Effect, Tag, serving::Serving, transaction::Transaction};
 use crate::core::{
@@ -204,8 +204,7 @@ impl Serving {
 
     fn draft_transaction(&mut self) -> Transaction {
         let (next_id, room_bytes) = (self.ids.next_row, self.txn_bytes_max);
-        let keeps_reasons = self.cluster.settings.cluster_version.has(Feature::Balancing);
-        let mut txn = Transaction { next_id, room_bytes, keeps_reasons, ..Transaction::default() };
+        let mut txn = Transaction { next_id, room_bytes, ..Transaction::default() };
         self.timestamps.draft(&self.cluster, &mut txn);
         self.end_operations(&mut txn);
         self.draft_queue(&mut txn);

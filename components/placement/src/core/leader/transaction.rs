@@ -37,20 +37,13 @@ pub(crate) struct Transaction {
     pub(super) next_id: u64,
     /// The part of the new ids that the placement leader keeps for itself.
     pub(super) own_ids: IdBlock,
-    /// False while the rows of operations must lack their reasons.
-    pub(super) keeps_reasons: bool,
     /// The placement leader sends them as soon as the rows are committed.
     pub(super) answers: Vec<(Caller, Response)>,
 }
 
 impl Transaction {
     pub(super) fn add(&mut self, row: Row) {
-        if let (Row::Operation(id, Some(status)), false) = (&row, self.keeps_reasons) {
-            let operation = Operation { why: String::new(), ..status.operation.clone() };
-            self.write(&Row::Operation(*id, Some(OperationStatus { operation, ..status.clone() })));
-        } else {
-            self.write(&row);
-        }
+        self.write(&row);
         self.rows.push(row);
     }
 

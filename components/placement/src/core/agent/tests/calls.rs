@@ -158,7 +158,6 @@ fn clients_never_see_the_placement_group() {
     assert_eq!(bench.answer_of(&number), Some(Ok(None)));
 }
 
-/// The placement leader may run the old binary, which does not know the call.
 #[test]
 fn no_request_to_finalize_leaves_while_the_address_book_has_an_old_binary() {
     let mut bench = Bench::new();

@@ -348,7 +348,7 @@ fn a_cluster_begins_at_the_highest_version_that_all_initial_stores_know() {
             Greeting::Waiting { address: address.to_owned(), founder: bootstrap_store, version_max },
         )
     };
-    for ([own, second, third], first_version) in [([3, 3, 3], 3), ([3, 2, 4], 2), ([1, 2, 2], 1)] {
+    for ([own, second, third], first_version) in [([5, 5, 5], 5), ([5, 4, 6], 4), ([4, 5, 5], 4)] {
         let bootstrap_store =
             Bootstrapping::new("a:1", &["a:1", "b:1", "c:1"].map(str::to_owned), ClusterVersion(own));
         let request = Event::InitRequested(KeyMode::Raw, vec![knowing("b:1", second), knowing("c:1", third)]);

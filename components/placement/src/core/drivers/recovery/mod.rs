@@ -225,8 +225,7 @@ pub fn newer_settings(row: &ClusterSettings, known: &ClusterSettings) -> Option<
     (is_of_cluster && known.revision >= row.revision && newer != *row).then_some(newer)
 }
 
-/// Returns the orders for the survivors that lack the newest settings. A survey has settings only once a version with this order
-/// is active, so a survivor that has missed the upgrade knows the order too.
+/// Returns the orders for the survivors that lack the newest settings.
 fn spread_settings(surveys: &[StoreSurvey]) -> Vec<(StoreId, RecoveryOrder)> {
     let known = surveys.iter().filter_map(|survey| survey.settings.as_ref());
     let Some(newest) = known.max_by_key(|settings| settings.revision) else { return Vec::new() };

@@ -4,7 +4,7 @@
 //! module supplies its facts from the reports. No operation begins against an objection, and a running move is checked again
 //! with every transaction.
 
-use types::{Copies, CopyFacts, Feature, Goal, Objection, PeerId, PeerIdentity, Region};
+use types::{Copies, CopyFacts, Goal, Objection, PeerId, PeerIdentity, Region};
 
 use super::Cluster;
 use crate::core::{
@@ -47,22 +47,17 @@ impl Cluster {
         }
         let copies = Copies { is_disputed: is_disputed(region), ..self.copies(region) };
         self.reported.link_reports.links().check_change(&copies, goal.peers())?;
-        if !is_of_operator {
-            return copies.check_change(goal.peers());
+        if is_of_operator {
+            copies.check_named_change(goal.peers())
+        } else {
+            copies.check_change(goal.peers())
         }
-        copies.check_named_change(goal.peers())?;
-        // A leader that is not told of the dispute would wait.
-        let is_told = self.settings.cluster_version.has(Feature::Healing);
-        if is_told { Ok(()) } else { self.copies(region).check_change(goal.peers()) }
     }
 
     /// Returns the replicas that must be compared before an operation gets its goal; `None` if it need not wait.
     pub(crate) fn awaited_comparison(&self, operation: &Operation) -> Option<Vec<PeerId>> {
         let region = self.find_region(operation.region_id)?;
-        if operation.goal.peers().is_empty()
-            || self.reported.cleared_moves.contains(&operation.id)
-            || !self.settings.cluster_version.has(Feature::Scrub)
-        {
+        if operation.goal.peers().is_empty() || self.reported.cleared_moves.contains(&operation.id) {
             return None;
         }
         // A store that has only missed a few heartbeats is not lost, so dropping its replica is no repair.

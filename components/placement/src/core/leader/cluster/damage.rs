@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use types::{DamagedPeer, Feature, PeerId, PeerRole, Region, RegionId, Soundness, StoreId};
+use types::{DamagedPeer, PeerId, PeerRole, Region, RegionId, Soundness, StoreId};
 
 use super::Cluster;
 use crate::core::{
@@ -71,18 +71,13 @@ impl Cluster {
         Soundness { verified: row.at, is_disputed: row.is_disputed, damaged_peers }
     }
 
-    /// Returns whether a region goes on with the peer on a store in quarantine.
+    /// Returns whether a region goes on with the peer on a store in quarantine, where it keeps its vote.
     pub(crate) fn may_quarantine(&self, region: &Region, store_id: StoreId) -> bool {
-        let (copies, version) = (self.copies(region), self.settings.cluster_version);
-        if version.has(Feature::Healing) {
-            // The peer keeps its vote.
-            region
-                .peers
-                .iter()
-                .any(|it| it.store_id != store_id && it.role == PeerRole::Voter && copies.counts(it))
-        } else {
-            version.has(Feature::Scrub) && copies.can_spare(|id| id == store_id)
-        }
+        let copies = self.copies(region);
+        region
+            .peers
+            .iter()
+            .any(|it| it.store_id != store_id && it.role == PeerRole::Voter && copies.counts(it))
     }
 
     /// Gives the regions of a split or a merge the worst result of those that had their keys.

@@ -4,7 +4,7 @@
 //! moves the smaller one. Then the leader of the left region carries out the merge. One operation holds both regions
 //! throughout, so no other can move them apart.
 
-use types::{Feature, Goal, Objection, PeerRole, Region, RegionId, StoreId};
+use types::{Goal, Objection, PeerRole, Region, RegionId, StoreId};
 
 use super::{Cluster, changes::refusal};
 use crate::core::{
@@ -40,10 +40,6 @@ impl Cluster {
         }
         if target.has_stores_of(source) {
             return Ok((target, Goal::absorbing(source)));
-        } else if !self.settings.cluster_version.has(Feature::Balancing) {
-            return refuse(
-                "have their replicas on different stores: bring them together with `sheaf region move`",
-            );
         }
         let [voters, learners] = [PeerRole::Voter, PeerRole::Learner].map(|role| {
             staying

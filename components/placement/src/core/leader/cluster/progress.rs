@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use types::{Feature, PeerRole, StoreId};
+use types::{PeerRole, StoreId};
 
 use super::Cluster;
 use crate::core::api::{OperationStatus, operation::Operation, protocol::Arrival};
@@ -19,8 +19,7 @@ impl Cluster {
     /// Returns the status of a running operation with its bytes, and the time that the rest of them needs.
     pub(super) fn status_with_bytes(&self, operation: &Operation) -> OperationStatus {
         let mut status = self.status_of(operation);
-        let is_reported = self.settings.cluster_version.has(Feature::SnapshotProgress);
-        let Some(region) = self.find_region(operation.region_id).filter(|_| is_reported) else {
+        let Some(region) = self.find_region(operation.region_id) else {
             return status;
         };
         let size_bytes = self.reported.size(region.id).unwrap_or_default().size_bytes;

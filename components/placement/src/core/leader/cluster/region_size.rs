@@ -3,7 +3,7 @@
 //! A change of the size splits and merges nothing. It rises with the data, and regions grow into it. It falls only as far as
 //! every region still fits. Merges go by the stores' limits without it.
 
-use types::{ClusterSettings, Feature, RegionSize};
+use types::{ClusterSettings, RegionSize};
 
 use super::Cluster;
 use crate::core::{
@@ -16,9 +16,6 @@ use crate::core::{
 impl Cluster {
     /// Publishes another region size if the amount of data calls for one. Returns whether it has.
     pub(crate) fn draft_region_size(&self, view: &ClusterView<'_>, txn: &mut Transaction) -> bool {
-        if !self.settings.cluster_version.has(Feature::AutoRegionSize) {
-            return false;
-        }
         let all_bytes = view.stores.values().fold(0, |sum, store| store.size_bytes.saturating_add(sum));
         let wanted = RegionSize::auto_bytes(all_bytes / self.registry.members().count().max(1) as u64);
         let present = self.settings.auto_region_bytes;

@@ -5,7 +5,7 @@
 //! the oldest service that has not expired.
 
 use types::{
-    ClusterSettings, Feature, WallTime,
+    ClusterSettings, WallTime,
     txn::{SafePoints, ServicePoint, Timestamp},
 };
 
@@ -25,11 +25,6 @@ impl Cluster {
         tso: &Tso,
         txn: &mut Transaction,
     ) -> Result<SafePoints> {
-        if !self.settings.cluster_version.has(Feature::Transactions) {
-            return Err(Error::Invalid(
-                "safe points need cluster version 2: run `sheaf upgrade finalize`".to_owned(),
-            ));
-        }
         let moved =
             moved(&self.settings.safe_points, request, self.now.wall, Timestamp(tso.last().version()))?;
         if moved != *self.settings.safe_points {

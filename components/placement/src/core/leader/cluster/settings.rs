@@ -1,12 +1,11 @@
 //! Changes of the cluster's settings.
 //!
-//! The settings are one row, which several operators may change at once, and which older binaries also write. So a request
-//! names only the values that it changes, and may name the revision that it has seen. Each effective request raises the
-//! revision, and none sets a field that the cluster version lacks.
+//! The settings are one row, which several operators may change at once. So a request names only the values that it changes,
+//! and may name the revision that it has seen. Each effective request raises the revision.
 
 use std::{ops::RangeInclusive, time::Duration};
 
-use types::{AccessRole, Balancing, ClusterSettings, Feature, Rights, WallTime};
+use types::{AccessRole, ClusterSettings, Feature, Rights, WallTime};
 
 use super::Cluster;
 use crate::core::{
@@ -83,10 +82,6 @@ pub(crate) fn changed(
     set(&mut new.last_backup, request.last_backup.as_deref().cloned().map(Some));
     record_restore(&mut new, &request)?;
     request.new_keyspace.map_or(Ok(()), |keyspace| new.add_keyspace(keyspace)).map_err(Error::Invalid)?;
-    if (request.feeds.is_some() || request.change_life.is_some()) && !old.cluster_version.has(Feature::Feeds)
-    {
-        return Err(Error::Invalid("feeds need cluster version 4: run `sheaf upgrade finalize`".to_owned()));
-    }
     if let Some(change) = request.feeds {
         // Stores learn from this refusal that a cursor is void.
         if change.saved.as_ref().is_some_and(|feed| feed.id > old.feeds.revision) {
@@ -110,7 +105,7 @@ pub(crate) fn changed(
         ("scrub_every", set(&mut new.scrub_every, request.scrub_every.map(Some))),
     ];
     new.is_trimming |= new.voter_count < old.voter_count;
-    check_records(old, &new)?;
+    check_records(&new)?;
     if new == *old {
         return Ok(new);
     }
@@ -139,16 +134,11 @@ pub(crate) fn changed(
 fn record_restore(settings: &mut ClusterSettings, request: &ChangeSettings) -> Result<(), Error> {
     let refused = |text: &str| Err(Error::Invalid(text.to_owned()));
     let (mut restores, begun) = (settings.restores(), request.begun_restore.as_deref().cloned());
-    let has_owners = settings.cluster_version.has(Feature::RestoreOwners);
-    let has_owner = restores.open.iter().chain(&begun).any(|open| open.owner > 0);
     let has_stage = begun.as_ref().is_some_and(|open| open.stage != types::RestoreStage::Writing);
     if has_stage && !settings.cluster_version.has(Feature::ClosedRanges) {
         return refused("this needs cluster version 5: run `sheaf upgrade finalize`");
     }
     match request.seen_restore_revision {
-        Some(_) if !has_owners => {
-            return refused("this needs cluster version 3: run `sheaf upgrade finalize`");
-        }
         Some(seen) => {
             if !restores.compare_and_set(seen, begun) {
                 return refused("another command has begun or ended a restore: look at `sheaf status`");
@@ -156,36 +146,14 @@ fn record_restore(settings: &mut ClusterSettings, request: &ChangeSettings) -> R
         }
         None if begun.is_none() && request.ended_restore.is_none() => {}
         // Such a caller would not fence the owner.
-        None if has_owner => {
-            return refused("the restore has an owner: use a binary that knows cluster version 3");
-        }
-        None => {
-            restores.open.take_if(|open| request.ended_restore.as_deref() == Some(open));
-            if begun.is_some_and(|begun| *restores.open.get_or_insert_with(|| begun.clone()) != begun) {
-                return refused("another restore has not ended: `sheaf status` names it");
-            }
-            restores.revision += u64::from(has_owners && restores != settings.restores());
-        }
+        None => return refused("the change of a restore names no revision: use `sheaf` 0.4 or later"),
     }
     (settings.restore, settings.restore_revision) = (restores.open.map(Box::new), restores.revision);
     Ok(())
 }
 
-/// Refuses settings and records that an older binary would drop, or that are too large for the row.
-fn check_records(old: &ClusterSettings, settings: &ClusterSettings) -> Result<(), Error> {
-    let ClusterSettings { backup_max_age, last_backup, restore, cluster_version, .. } = settings;
-    let used = [
-        (Feature::BackupRecords, !backup_max_age.is_zero() || last_backup.is_some() || restore.is_some()),
-        (Feature::Transactions, settings.version_life.is_some()),
-        (
-            Feature::Balancing,
-            settings.voter_count != old.voter_count || settings.balance_by != Balancing::default(),
-        ),
-        (Feature::Scrub, settings.scrub_every.is_some()),
-    ];
-    if used.into_iter().any(|(feature, is_used)| is_used && !cluster_version.has(feature)) {
-        return Err(Error::Invalid("this needs cluster version 2: run `sheaf upgrade finalize`".to_owned()));
-    }
+/// Refuses records that are too large for the row.
+fn check_records(ClusterSettings { last_backup, restore, .. }: &ClusterSettings) -> Result<(), Error> {
     let restore = restore
         .iter()
         .map(|it| it.backup_id.len() + it.origin.len() + it.range.start_key.len() + it.range.end_key.len());
@@ -260,14 +228,7 @@ mod tests {
             };
             changed(settings, request, WallTime(1))
         };
-        let at =
-            |feature: Feature| ClusterSettings { cluster_version: feature.since(), ..Default::default() };
-        assert!(
-            [Some(0), None]
-                .iter()
-                .all(|seen| change(&at(Feature::BackupRecords), *seen, restore(5)).is_err())
-        );
-        let first = change(&at(Feature::RestoreOwners), Some(0), restore(5))?;
+        let first = change(&ClusterSettings::default(), Some(0), restore(5))?;
         assert_eq!(change(&first, Some(0), restore(5))?, first, "a retry changes nothing");
         assert!(change(&first, Some(0), restore(6)).is_err() && change(&first, None, None).is_err());
         let ended = change(&change(&first, Some(1), restore(6))?, Some(2), None)?;
@@ -277,37 +238,14 @@ mod tests {
             "the former owner learns that it has not ended the restore"
         );
         assert!(change(&ended, Some(0), restore(5)).is_err(), "a late beginning opens nothing");
+        assert!(change(&ended, None, restore(0)).is_err(), "no restore begins without a revision");
+        let of_format_2 = ClusterSettings { restore: restore(0), ..ClusterSettings::default() };
         assert_eq!(
-            change(&ended, None, restore(0))?.restore_revision,
-            4,
-            "others notice a restore without an owner"
+            change(&of_format_2, Some(0), restore(5))?.restore,
+            restore(5),
+            "a stored restore gets an owner"
         );
         Ok(())
-    }
-
-    #[test]
-    fn one_restore_is_open_at_a_time_from_version_2_on() {
-        let restore =
-            |id: &str| Some(Box::new(types::OpenRestore { backup_id: id.to_owned(), ..Default::default() }));
-        let change = |settings: &ClusterSettings, begun_restore, ended_restore| {
-            changed(
-                settings,
-                ChangeSettings { begun_restore, ended_restore, ..Default::default() },
-                WallTime(1),
-            )
-        };
-        assert!(change(&ClusterSettings::default(), restore("a"), None).is_err(), "version 1 would drop it");
-        let settings =
-            ClusterSettings { cluster_version: Feature::BackupRecords.since(), ..Default::default() };
-        let open = change(&settings, restore("a"), None).expect("none is open");
-        assert_eq!(change(&open, restore("a"), None).as_ref(), Ok(&open), "a retry changes nothing");
-        assert!(change(&open, restore("b"), None).is_err());
-        assert_eq!(
-            change(&open, None, restore("b")).as_ref(),
-            Ok(&open),
-            "a late end leaves another restore open"
-        );
-        assert_eq!(change(&open, None, restore("a")).map(|ended| ended.restore), Ok(None));
     }
 
     #[test]

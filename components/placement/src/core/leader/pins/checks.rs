@@ -68,7 +68,7 @@ pub(crate) fn pin_time_of(
 ) -> Option<PinTime> {
     let moved = Region { peers: goal.peers().to_vec(), ..region.clone() };
     let is_kept = || moved.peers.is_empty() || cluster.view_of_stores().obstacle_to_copies(&moved).is_none();
-    let has_pin = may_pin(cluster, region.id) && !matches!(request.change, RegionChange::Merge(_));
+    let has_pin = may_pin(region.id) && !matches!(request.change, RegionChange::Merge(_));
     has_pin.then(|| if is_kept() { request.pin } else { PinTime::NONE })
 }
 
@@ -111,10 +111,9 @@ fn check_steady(cluster: &Cluster, region: &Region, pin: &Pin) -> Result<()> {
 
 /// Refuses a demanded pin that placement would overrule at once.
 fn check_pin(cluster: &Cluster, region: &Region, pin: &Pin, time: PinTime) -> Result<()> {
-    time.check(cluster.settings.cluster_version).map_err(Error::Invalid)?;
     let obstacle = match (pin.kind, pin.store_id) {
         _ if !time.is_demanded() => None,
-        _ if !may_pin(cluster, region.id) => Some("balancing leaves the placement group alone".to_owned()),
+        _ if !may_pin(region.id) => Some("balancing leaves the placement group alone".to_owned()),
         (PinKind::Copies, _) => cluster.view_of_stores().obstacle_to_copies(region),
         (PinKind::Leader, Some(id)) => cluster.view_of_stores().obstacle_to_leader(id),
         (PinKind::Split | PinKind::Leader, _) => None,

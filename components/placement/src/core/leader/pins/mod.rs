@@ -9,7 +9,7 @@ mod events;
 
 use std::collections::BTreeMap;
 
-use types::{Feature, Instant, Pin, PinKind, PinTime, Region, RegionId, StoreId};
+use types::{Instant, Pin, PinKind, PinTime, Region, RegionId, StoreId};
 
 use self::checks::pins_for;
 use super::{cluster::Cluster, transaction::Transaction};
@@ -129,9 +129,7 @@ impl Pins {
         txn: &Transaction,
     ) -> Vec<Pin> {
         let mut pins = self.drafted_pins(parent.id, txn).to_vec();
-        if cluster.settings.cluster_version.has(Feature::PinnedStores) {
-            pins.iter_mut().for_each(|pin| pin.follow(&parent.peers, &new.peers));
-        }
+        pins.iter_mut().for_each(|pin| pin.follow(&parent.peers, &new.peers));
         // One report may show that an operation has reached its goal, and that the region was split after that.
         if let Some(operation) = cluster.operations.find_by_region(parent.id).filter(|_| new.id != parent.id)
             && let Some((pin, time)) = pin_of(cluster, operation)
@@ -171,8 +169,8 @@ fn replace(pins: &mut Vec<Pin>, new: Pin, time: PinTime) {
 }
 
 /// Returns whether a region can have pins. Nothing moves the placement group by choice.
-fn may_pin(cluster: &Cluster, id: RegionId) -> bool {
-    cluster.settings.cluster_version.has(Feature::Pins) && id != RegionId::PLACEMENT
+fn may_pin(id: RegionId) -> bool {
+    id != RegionId::PLACEMENT
 }
 
 /// Returns the pin that an operation leaves if it ends now.

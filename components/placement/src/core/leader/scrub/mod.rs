@@ -20,9 +20,7 @@ use std::{
 
 use bytes::Bytes;
 use telemetry::names;
-use types::{
-    Digest, DigestCommand, Epoch, Feature, Incarnation, Index, Instant, PeerId, Region, RegionId, WallTime,
-};
+use types::{Digest, DigestCommand, Epoch, Incarnation, Index, Instant, PeerId, Region, RegionId, WallTime};
 
 use super::{cluster::Cluster, outbox::Outbox, timers::Timers, transaction::Transaction};
 use crate::core::{
@@ -136,11 +134,6 @@ impl Scrubs {
 impl Scrubber<'_> {
     /// Answers an operator who waits for a verdict.
     pub(super) fn verify(&mut self, VerifyRegion { region_id, since }: VerifyRegion) -> Result<Verification> {
-        if !self.cluster.settings.cluster_version.has(Feature::Scrub) {
-            return Err(Error::Invalid(
-                "this needs cluster version 2: run `sheaf upgrade finalize`".to_owned(),
-            ));
-        }
         self.cluster.find_region(region_id).ok_or(Error::RegionNotFound(region_id))?;
         let scrubs = &mut self.scrubs;
         let known = scrubs.asked.remove(&region_id).map(|(_, known)| known);
@@ -158,7 +151,7 @@ impl Scrubber<'_> {
 
     /// Ends the comparisons that are complete, and begins those that are due.
     pub(super) fn step(&mut self, txn: &mut Transaction) {
-        if !self.cluster.settings.cluster_version.has(Feature::Scrub) || !self.cluster.has_all_reports() {
+        if !self.cluster.has_all_reports() {
             return;
         }
         let now = self.cluster.now.monotonic;
@@ -220,9 +213,6 @@ impl Scrubber<'_> {
     }
 
     fn announce_disputes(&mut self) {
-        if !self.cluster.settings.cluster_version.has(Feature::Healing) {
-            return;
-        }
         // A disputed region has been compared, is being compared, or waits for that.
         let Scrubs { disputes, runs, wanted, .. } = &self.scrubs;
         let ids = disputes

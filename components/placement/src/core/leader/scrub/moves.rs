@@ -7,9 +7,7 @@
 
 use std::collections::BTreeMap;
 
-use types::{
-    Digest, Feature, PeerId, PeerIdentity, PeerRole, Region, RegionId, RegionSize, StoreId, WallTime,
-};
+use types::{Digest, PeerId, PeerIdentity, PeerRole, Region, RegionId, RegionSize, StoreId, WallTime};
 
 use super::{Run, Scrubber, judge::is_independent};
 use crate::core::{
@@ -77,8 +75,7 @@ impl Scrubber<'_> {
         };
         let old = || region.peers.iter().filter(is_old);
         let is_new = |peer: &&PeerIdentity| peer.role == PeerRole::Voter && old().all(|it| it.id != peer.id);
-        self.cluster.settings.cluster_version.has(Feature::RowComparisons)
-            && old().all(|peer| members.contains(&peer.id))
+        old().all(|peer| members.contains(&peer.id))
             && goal.iter().filter(is_new).count() >= old().filter(|peer| !goal.contains(peer)).count()
     }
 

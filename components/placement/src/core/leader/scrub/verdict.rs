@@ -1,7 +1,7 @@
 //! The end of a comparison: its row, its consequences for peers, and the answer to operators.
 
 use telemetry::names;
-use types::{Digest, Feature, PeerId, Region, RegionId, StoreId, WallTime};
+use types::{Digest, PeerId, Region, RegionId, StoreId, WallTime};
 
 use super::{
     Run, Scrubber,
@@ -80,8 +80,7 @@ impl Scrubber<'_> {
             Verified { at, hashed_at, ..Verified::default() }
         } else {
             scrubs.disputes.insert(region.id, (region.epoch, members.clone()));
-            let is_first = before.disputed_at == WallTime(0)
-                && self.cluster.settings.cluster_version.has(Feature::Healing);
+            let is_first = before.disputed_at == WallTime(0);
             Verified {
                 is_disputed: true,
                 disputed_at: if is_first { command.began } else { before.disputed_at },

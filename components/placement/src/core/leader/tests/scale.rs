@@ -81,11 +81,7 @@ fn draw(seed: u64, end: u64) -> u64 {
 impl Fleet {
     /// Returns a cluster at rest. Its regions have from 32 to 96 MiB, and lie in three zones each.
     fn new(store_count: u64, region_count: u64) -> Fleet {
-        Fleet::at_version(ClusterVersion::LATEST, store_count, region_count)
-    }
-
-    fn at_version(version: ClusterVersion, store_count: u64, region_count: u64) -> Fleet {
-        let (bench, group) = begun_at(version);
+        let (bench, group) = begun();
         let (stores, regions, starts) = Default::default();
         let (second, changed_at, moved_at, moved_bytes, looks) = Default::default();
         let mut fleet = Fleet {
@@ -453,16 +449,4 @@ fn the_region_size_follows_the_data_and_its_changes_split_nothing() {
     fleet.come_to_rest("the deletion of 95 % of the data", QUIET_SECONDS);
     // The largest regions have about 150 MiB, and must be able to double.
     assert_eq!((fleet.split_bytes() >> 20, fleet.resize(100)), (512, 0));
-}
-
-#[test]
-fn an_upgrade_raises_the_region_size_and_changes_no_region() {
-    let is_large = std::env::var_os("SCALE").is_some();
-    let (region_count, mebibytes) = if is_large { (25_000, 3_072) } else { (1_000, 256) };
-    let mut fleet = Fleet::at_version(ClusterVersion(3), 5, region_count);
-    assert_eq!(fleet.split_bytes() >> 20, 96);
-    let settings = fleet.settings();
-    (settings.cluster_version, settings.merge_after) = (ClusterVersion::LATEST, Duration::from_secs(10));
-    assert_eq!(fleet.come_to_rest("an upgrade", QUIET_SECONDS), 0);
-    assert_eq!((fleet.split_bytes() >> 20, fleet.resize(200)), (mebibytes, 0));
 }

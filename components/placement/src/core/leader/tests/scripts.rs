@@ -6,7 +6,6 @@
 //! Operations count from 1, in the order in which a story shows them. `;` separates commands on a line; a refusal ends the line.
 //!
 //! A story begins with `founded`, which is store `a` alone, with [`cluster`](CLUSTER), or with [`growing`](GROWING).
-//! It runs at the latest version, unless it names another one, as in `cluster at 1`.
 //!
 //! - Stores: `register b`, or `register b beside a` on the machine of `a`; `join b` also reports.
 //!   `silent b c` or `silent none` names all stores that do not report. `free 4`
@@ -26,7 +25,7 @@
 //!   names a group.
 //! - Pins: a change may end with `for 5s` or `for ever`. `pin 2 split copies for ever` pins a region as it is.
 //! - Other calls: `drain b`, `undrain b`, `forget b`, `balance on`, `replace-after 300s`, `session-life 60s`, `copies 5`,
-//!   `scrub-every 60s`, `merge-after 10s`. `upgrade` makes the latest version active. [`Cluster::scrub`] has the commands about damage.
+//!   `scrub-every 60s`, `merge-after 10s`. [`Cluster::scrub`] has the commands about damage.
 //! - `repeat 20 work 1s, regions 1` shows only output that changes. `quietly` before a command shows only a refusal.
 //! - [`Cluster::show`] has the questions.
 
@@ -45,7 +44,7 @@ use crate::core::{
 };
 
 /// Four stores at rest, of which `d` is empty. The scheduler balances nothing.
-const CLUSTER: &str = "register b; register c; register d; balance off; \
+pub(super) const CLUSTER: &str = "register b; register c; register d; balance off; \
     region 1: a* b c; region 2: a* b c; report";
 
 /// Three stores. The placement group is complete, so the scheduler has begun to give region 2 its voters.
@@ -80,9 +79,9 @@ impl Cluster {
     /// Runs a command. Those that have an output go on to [`Cluster::query`].
     fn act(&mut self, words: &[&str]) -> Output {
         match words {
-            ["founded", at @ ..] => *self = Cluster::founded(at),
-            ["cluster", at @ ..] => {
-                *self = Cluster::founded(at);
+            ["founded"] => *self = Cluster::bootstrapped(),
+            ["cluster"] => {
+                *self = Cluster::bootstrapped();
                 self.run(CLUSTER)?;
                 assert_eq!(self.bench.goals, [], "the cluster is at rest");
             }
@@ -137,18 +136,9 @@ impl Cluster {
                     author: "ada".into(),
                 })?;
             }
-            ["upgrade"] => self.upgrade()?,
             _ => return self.scrub(words).unwrap_or_else(|| self.query(words)),
         }
         Ok(Vec::new())
-    }
-
-    fn founded(at: &[&str]) -> Cluster {
-        match at {
-            [] => Cluster::bootstrapped(),
-            ["at", version] => Cluster::at_version(ClusterVersion(version.parse().unwrap())),
-            _ => panic!("{at:?} names no version"),
-        }
     }
 
     fn pass_reporting(&mut self, time: Duration, do_stores_obey: bool) {

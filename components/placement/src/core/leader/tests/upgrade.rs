@@ -2,25 +2,19 @@
 
 use types::{ClusterSettings, ClusterVersion};
 
-use super::{cluster::Cluster, *};
+use super::{cluster::Cluster, scripts::CLUSTER, *};
 use crate::core::{api::request::FinalizeUpgrade, state::rows::Row};
 
-const OLD: ClusterVersion = ClusterVersion(1);
+const OLD: ClusterVersion = ClusterVersion::OLDEST_RUNNING;
 const NEW: ClusterVersion = ClusterVersion::LATEST;
 
 impl Cluster {
     /// Returns a cluster of the old version whose stores `a` to `d` all run the new binary.
     fn restarted() -> Cluster {
-        let mut cluster = Cluster::bootstrapped();
-        cluster.run(&format!("cluster at {OLD}")).unwrap();
+        let mut cluster = Cluster::at_version(OLD);
+        cluster.run(CLUSTER).unwrap();
         cluster.install("a b c d", NEW);
         cluster
-    }
-
-    pub(super) fn upgrade(&mut self) -> Result<(), Error> {
-        let names = self.stores.values().map(|store| store.name.as_str()).collect::<Vec<_>>().join(" ");
-        self.install(&names, NEW);
-        self.finalize().map(|()| self.raise_format(&names))
     }
 
     fn install(&mut self, names: &str, binary: ClusterVersion) {
@@ -145,11 +139,10 @@ fn a_store_that_joins_beside_the_last_format_holds_the_version_back() {
 }
 
 #[test]
-fn a_target_that_an_old_placement_leader_drops_only_ends_the_attempt() {
+fn a_target_that_a_recovery_loses_only_ends_the_attempt() {
     let mut cluster = Cluster::restarted();
     cluster.finalize().unwrap();
     cluster.raise_format("a b c");
-    // Store `d` leads with the old binary, and writes the settings without the field that it does not know.
     cluster.write(&Row::Settings(ClusterSettings { target_version: OLD, ..cluster.settings() }));
     cluster.run("new-leader; report").unwrap();
     assert_eq!(cluster.versions(), (OLD, OLD));
@@ -163,7 +156,9 @@ fn a_target_that_an_old_placement_leader_drops_only_ends_the_attempt() {
 fn a_binary_that_has_dropped_the_active_version_does_not_join() {
     let mut request = applicant(NEW);
     request.record.cluster_version_min = NEW;
-    assert!(refusal(Cluster::restarted().call(request)).contains("the cluster needs version 1"));
+    assert!(
+        refusal(Cluster::restarted().call(request)).contains(&format!("the cluster needs version {OLD}"))
+    );
 }
 
 #[test]
