@@ -184,10 +184,6 @@ impl Stores for MemCluster {
 }
 
 impl Target for MemCluster {
-    fn check(&self, _: &StoredPair) -> Result<()> {
-        Ok(())
-    }
-
     async fn draw_owner(&self) -> Result<u64> {
         yield_once().await;
         Ok(self.draw_pin_id())

@@ -8,7 +8,6 @@ use std::{
 use bytes::Bytes;
 use types::{
     CutReport, CutStep, Instant, KeyRange, OpenRestore, Page, Pair, PinRead, RegionRoute, Restores, StoreId,
-    StoredPair,
     feed::{Change, Position},
     txn::Timestamp,
 };
@@ -101,10 +100,7 @@ pub trait Source {
 
 /// The cluster that a restore writes. Keys are in their stored form, and each write happens once.
 pub trait Target {
-    /// Fails if the stores would refuse a pair.
-    fn check(&self, pair: &StoredPair) -> Result<()>;
-
-    /// Returns an owner above all earlier ones; zero if the cluster knows no owners.
+    /// Returns an owner above all earlier ones.
     fn draw_owner(&self) -> impl Future<Output = Result<u64>>;
 
     /// Replaces the open restore, unless the record has changed since it was `seen`. Returns the new record.

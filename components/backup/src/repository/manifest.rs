@@ -40,7 +40,7 @@ pub struct Origin {
     pub settings: BTreeMap<String, String>,
     /// The rights of each name in the table, as `sheaf role list` shows them. No name ever leaves that table.
     pub roles: BTreeMap<String, String>,
-    /// The numbers of the keyspaces by name, with `DEFAULT`. Empty without keyspaces, and below cluster version 4.
+    /// The numbers of the keyspaces by name, with `DEFAULT`. Empty without keyspaces, and in backups of formats 2 and 3.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub keyspaces: BTreeMap<String, u32>,
     /// Behind the revision of their settings. A continuous backup keeps them in objects of their own.

@@ -14,7 +14,7 @@ use crate::{
     error::{if_usable, unless_damaged},
 };
 
-/// The end of a mark's name, behind the name of its chunk. Older binaries ignore such an object.
+/// The end of a mark's name, behind the name of its chunk.
 const MARK: &str = ".corrupt";
 
 /// The result of a repair.

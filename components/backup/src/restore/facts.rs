@@ -121,7 +121,6 @@ impl<O: Objects, C: Stores + Target> Restore<'_, O, C> {
                 || (span.0.end_key == range.end_key && !range.end_key.is_empty());
             if verifies || is_edge {
                 let pairs = self.pairs_of(span).await?;
-                pairs.iter().try_for_each(|pair| self.cluster.check(pair))?;
                 coming.update(|sum| pairs.iter().filter(|pair| pair.is_live(now)).fold(sum, Tally::with));
             } else if let Some(chunk) = span.1 {
                 coming.update(|sum| Tally {

@@ -34,9 +34,6 @@ async fn fence(
     least_owner: u64,
     closed: Option<&KeyRange>,
 ) -> Result<()> {
-    if open.owner == 0 {
-        return Ok(());
-    }
     let (fenced, cause) = (RefCell::new(RangeSet::default()), Cell::new(None));
     let rest = || fenced.borrow().rest_of(&open.range);
     // Each store is asked at its own pace, so that a silent one delays nothing.

@@ -274,8 +274,8 @@ impl<O: Objects, C: Stores + Target> Restore<'_, O, C> {
 
     async fn end(&self, seen: &Restores) -> Result<()> {
         let ended = end(self.cluster, seen, RestoreStage::Complete).await?;
-        // Without owners the revision stands still. The next backup also releases the claims.
-        drop(self.repository.release_claims(self.options.cluster_id, ended.revision.max(1)).await);
+        // The next backup also releases the claims.
+        drop(self.repository.release_claims(self.options.cluster_id, ended.revision).await);
         Ok(())
     }
 }
@@ -286,12 +286,13 @@ pub async fn abandon(cluster: &(impl Stores + Target), seen: &Restores) -> Resul
         return end(cluster, seen, RestoreStage::Abandoned).await.map(drop);
     }
     // A recovery may take a region back to a time when it was closed. This owner must precede those of all later restores.
-    let owner = if cluster.closes_ranges() { cluster.draw_owner().await? } else { 0 };
+    let owner = if cluster.closes_ranges() { Some(cluster.draw_owner().await?) } else { None };
     if cluster.restores().await? != *seen {
         return Err(Error::RestoreChanged);
     }
     // A command that still verifies its backup must not begin afterwards.
     unless_changed(cluster, seen, cluster.record(seen, None).await).await?;
+    let Some(owner) = owner else { return Ok(()) };
     fence::reopen(cluster, &OpenRestore { range: KeyRange::ALL, owner, ..OpenRestore::default() }).await
 }
 
@@ -327,6 +328,7 @@ async fn unless_changed<T>(cluster: &impl Stores, expected: &Restores, result: R
 /// Returns the claim under which the open restore has begun. It stands in for a manifest that was pruned at that moment.
 fn earlier_claim(listing: &Listing, id: BackupId, cluster_id: u64, seen: &Restores) -> Option<Claim> {
     let mut claims = listing.claims.iter().copied();
+    // An open restore of format 2 has the revision zero, like its claim.
     claims.find(|claim| {
         seen.open.is_some() && claim.id == id && claim.precedes(cluster_id, seen.revision.max(1))
     })
