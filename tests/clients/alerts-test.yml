@@ -35,8 +35,7 @@ tests:
       - { series: 'sheaf_raft_logs_diverged_total{job="sheaf",instance="ill"}', values: 1+0x30 }
       - { series: 'sheaf_store_unfit{job="sheaf",instance="well"}', values: 0+0x30 }
       - { series: 'sheaf_store_unfit{job="sheaf",instance="ill"}', values: 1+0x30 }
-      - { series: 'sheaf_store_available_bytes{job="sheaf",instance="well"}', values: 50+0x30 }
-      - { series: 'sheaf_store_available_bytes{job="sheaf",instance="ill"}', values: 50+0x30 }
+      - { series: 'sheaf_store_room_bytes{job="sheaf",instance="well"}', values: 50+0x30 }
       - { series: 'sheaf_store_room_bytes{job="sheaf",instance="ill"}', values: 5+0x30 }
       - { series: 'sheaf_store_capacity_bytes{job="sheaf",instance="well"}', values: 100+0x30 }
       - { series: 'sheaf_store_capacity_bytes{job="sheaf",instance="ill"}', values: 100+0x30 }

@@ -264,34 +264,19 @@ fn store_line(view: &StoreView, status: &ClusterStatusResponse, now_millis: u64)
         (StoreState::Up | StoreState::Unspecified, true) => "up",
     };
     // A store that has just joined has sent no report yet, and may have copies already.
-    let is_counted = view.stats.is_some() || (status.copies_wanted > 0 && !status.is_from_memory);
+    let is_counted = view.stats.is_some() || !status.is_from_memory;
     let of_store =
         |sums: &BTreeMap<u64, u64>| is_counted.then(|| sums.get(&row.id).copied().unwrap_or_default());
-    // Stores count the placement group among their regions, and no other number of an answer does.
-    let is_in_group =
-        status.placement_group.iter().flat_map(|group| &group.peers).any(|peer| peer.store_id == row.id);
-    let leads_group = status.placement_leader_store_id == row.id;
-    let leads = |count: u64| if view.is_alive { count.saturating_sub(leads_group.into()) } else { 0 };
-    // A store's own numbers reach placement a second after the directory has changed, by which other commands judge. Only a
-    // store of the first version does not count in the directory.
-    let (region_count, leader_count) = match view.stats.filter(|_| status.copies_wanted == 0) {
-        Some(stats) => {
-            (Some(stats.peer_count.saturating_sub(is_in_group.into())), Some(leads(stats.leader_count)))
-        }
-        None => (of_store(&status.region_counts), of_store(&status.leader_counts)),
-    };
-    let used_bytes = of_store(&status.used_bytes);
-    // A placement leader of the first version keeps no commits in its rows.
-    let own = stats_of(status, row.id).and_then(|vitals| vitals.store.as_ref());
-    let commit = own.unwrap_or(&row).commit.clone();
+    // A store's own numbers reach placement a second after the directory has changed, by which other commands judge.
+    let (regions, leads) = (of_store(&status.region_counts), of_store(&status.leader_counts));
     StoreLine {
         id: row.id,
         address: row.address,
         state,
         silent_seconds: is_silent.then(|| now_millis.saturating_sub(view.last_report_at_millis) / 1_000),
-        regions: region_count,
-        leads: leader_count,
-        used_bytes,
+        regions,
+        leads,
+        used_bytes: of_store(&status.used_bytes),
         free_bytes: view.stats.map(|stats| stats.available_bytes),
         capacity_bytes: view.stats.map(|stats| stats.capacity_bytes),
         is_unfit: view.stats.is_some_and(|stats| stats.is_unfit),
@@ -300,7 +285,7 @@ fn store_line(view: &StoreView, status: &ClusterStatusResponse, now_millis: u64)
         diverged_regions: view.stats.map_or(0, |stats| stats.diverged_region_count),
         obstacle: Some(view.obstacle.clone()).filter(|obstacle| !obstacle.is_empty()),
         version: row.binary_version,
-        commit: Some(commit).filter(|commit| !commit.is_empty()),
+        commit: Some(row.commit).filter(|commit| !commit.is_empty()),
         zone: row
             .labels
             .iter()

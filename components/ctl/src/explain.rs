@@ -50,7 +50,7 @@ const ENTRIES: &[Entry] = &[
     Entry {
         word: "clock-ahead",
         meaning: "Regions accepted writes while the clocks of most stores were ahead. Values written with a TTL at that time expire later by that offset.",
-        remedy: "Write those values again. In cluster version 1 TTLs also stop counting down in those regions, until the upgrade is finalized.",
+        remedy: "Write those values again.",
     },
     Entry {
         word: "config",
@@ -221,11 +221,6 @@ const ENTRIES: &[Entry] = &[
         remedy: "Ask for the reason: sheaf region verify ID. If the stores cannot read their data in that time, raise scrub_every.",
     },
     Entry {
-        word: "sessions-refused",
-        meaning: "A region has forgotten a session whose client id was made up, and refuses all lower ids. Writes without a session pass.",
-        remedy: "Finalize the upgrade to cluster version 2, in which the region corrects the id.",
-    },
-    Entry {
         word: "slow-disk",
         meaning: "The stores spend most of their time in fsync, and one takes 10 ms or more on average. Every write waits for that.",
         remedy: "Use SSDs that no other program uses. More writes in flight raise the throughput, because they share an fsync.",
@@ -253,7 +248,7 @@ const ENTRIES: &[Entry] = &[
     Entry {
         word: "timestamps-ahead",
         meaning: "Placement gave out timestamps while the clocks of most stores were ahead. They stay unique and ascending, so they cannot go back.",
-        remedy: "Do not read the time of day from them. In cluster version 1 a lead of over a year shuts out sessions, until the upgrade is finalized.",
+        remedy: "Do not read the time of day from them.",
     },
     Entry {
         word: "undetermined",

@@ -10,10 +10,7 @@ use std::{
 };
 
 use futures::{StreamExt, stream::FuturesUnordered};
-use proto::{
-    health::{HealthCheckRequest, health_client::HealthClient},
-    pdpb::{GetMembersRequest, pd_client::PdClient},
-};
+use proto::health::{HealthCheckRequest, health_client::HealthClient};
 use tokio::time::{Instant, timeout_at};
 use tonic::{Request, Status, metadata::MetadataMap, service::Interceptor, transport::Channel};
 
@@ -40,7 +37,7 @@ impl MeantCluster {
         check_cluster(id, *self.id.get_or_init(|| id))
     }
 
-    /// Takes the cluster in an answer. Stores of older binaries name none.
+    /// Takes the cluster in an answer. A store that belongs to no cluster yet names none.
     pub(crate) fn note(&self, answer: &MetadataMap) -> Result<()> {
         id_in(answer).map_or(Ok(()), |id| self.check(id))
     }
@@ -116,12 +113,7 @@ async fn fetch_ids(stores: &[Connection]) -> Vec<(usize, u64)> {
 
 async fn fetch_id(store: &Channel) -> Option<u64> {
     let answer = HealthClient::new(store.clone()).check(HealthCheckRequest::default()).await;
-    if let Some(id) = answer.ok().and_then(|answer| id_in(answer.metadata())) {
-        return Some(id);
-    }
-    // A store of an older binary tells only stock clients.
-    let members = PdClient::new(store.clone()).get_members(GetMembersRequest::default()).await.ok()?;
-    members.into_inner().header.map(|header| header.cluster_id).filter(|id| *id != 0)
+    id_in(answer.ok()?.metadata())
 }
 
 fn id_in(answer: &MetadataMap) -> Option<u64> {

@@ -8,7 +8,7 @@ use proto::{
 
 use crate::{
     Code, Context, Endpoints, Failure, Result, print_dry_run, print_line, units,
-    verdict::{Judgement, Verdict, copies_wanted, stores_that_may_fail},
+    verdict::{Judgement, Verdict, stores_that_may_fail},
     wait::{Progress, WaitFlags, Waited},
 };
 
@@ -72,7 +72,7 @@ pub(crate) async fn run(args: Args) -> Result<Code> {
         let status = context.status().await?;
         let up = status.stores.iter().filter(|store| store.is_alive).count();
         Ok(if up >= wanted && has_copies(&status, up) {
-            Progress::Ended((up as u64, possible_copies(&status, up), copies_wanted(&status) as usize))
+            Progress::Ended((up as u64, possible_copies(&status, up), status.copies_wanted as usize))
         } else {
             Progress::Running(format!("{up} of {wanted} stores are up"))
         })
@@ -126,7 +126,7 @@ fn has_copies(status: &ClusterStatusResponse, up: usize) -> bool {
 
 /// Returns the number of copies that placement makes on `up` stores. It is odd.
 fn possible_copies(status: &ClusterStatusResponse, up: usize) -> usize {
-    up.min(copies_wanted(status) as usize).saturating_sub(1) | 1
+    up.min(status.copies_wanted as usize).saturating_sub(1) | 1
 }
 
 /// Makes the stores a cluster. Returns its id, and true if it was one before.

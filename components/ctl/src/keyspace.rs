@@ -72,7 +72,6 @@ async fn list(context: &Context) -> Result<Answer> {
 async fn create(changing: &Changing, name: String, id: Option<u32>) -> Result<Code> {
     let (context, cluster) = (changing.endpoints.context()?, Cluster::connect(&changing.endpoints).await?);
     let refused = |reason| Failure::new(Code::Refused, reason);
-    // Below cluster version 3 a store may not know the field, and then reports success.
     cluster.settings.check_keyspace_name(&name).map_err(refused)?;
     let known = cluster.settings.all_keyspaces().find(|known| known.name == name).map(|known| known.id);
     let id = match id.or(known) {

@@ -77,7 +77,7 @@ pub(crate) fn stuck_appends(status: &ClusterStatusResponse) -> impl Iterator<Ite
     delayed_lanes(status).filter(|DelayedLane(_, delay)| delay.is_stuck && delay.lane == "append")
 }
 
-/// Returns the links by the stats of the stores. These are newer than placement's knowledge, and older binaries send them too.
+/// Returns the links by the stats of the stores. These are newer than placement's knowledge.
 pub(crate) fn links_of(status: &ClusterStatusResponse) -> Links<impl Fn(StoreId, StoreId) -> bool> {
     let unheard =
         status.vitals.iter().flat_map(|it| it.unheard_store_ids.iter().map(|id| (it.store_id, *id)));

@@ -1,7 +1,4 @@
 //! `sheaf store ok-to-stop`: the regions that would be left without a quorum that can reach each other if one store stopped.
-//!
-//! It guards each step of an upgrade, so it works with stores of every version. From version 3 on they show their commit indexes.
-//! Below that it relies on the leaders' reports, which are a second or two old.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -15,7 +12,7 @@ use proto::{
     vocabulary::Peer,
 };
 use serde_json::json;
-use types::{Feature, PeerIdentity, PeerRole, Reason, RegionId, RegionRoute, StoreId};
+use types::{PeerIdentity, PeerRole, Reason, RegionId, RegionRoute, StoreId};
 
 use crate::{
     Code, Context, Failure, Result,
@@ -113,9 +110,8 @@ impl Copies {
                 .map_err(|error| Failure::new(Code::Failed, "read a region").because(&error))?;
             let id = &route.region.id.0;
             let lags = |peer: &&PeerIdentity| {
-                let vitals = stats_of(&status, peer.store_id.0)
-                    .filter(|it| it.cluster_version >= Feature::Healing.since().0);
-                vitals.is_some_and(|it| it.commit_indexes.get(id) < committed.get(id))
+                stats_of(&status, peer.store_id.0)
+                    .is_some_and(|it| it.commit_indexes.get(id) < committed.get(id))
             };
             route.pending_peers.extend(route.region.peers.iter().filter(lags).map(|peer| peer.id));
             Ok(route)
@@ -240,7 +236,12 @@ mod tests {
 
     /// Returns five stores that answer, of which the first three have the placement group.
     fn status() -> ClusterStatusResponse {
-        let vitals = |store_id| Vitals { store_id, applied_index: Some(100), ..Vitals::default() };
+        let vitals = |store_id| Vitals {
+            store_id,
+            applied_index: Some(100),
+            commit_indexes: [(2, 50)].into(),
+            ..Vitals::default()
+        };
         ClusterStatusResponse {
             placement_group: view(1, &[PeerRole::Voter; 3]).region,
             placement_leader_store_id: 1,
@@ -287,7 +288,7 @@ mod tests {
         assert_eq!(stoppable(status(), RegionView { damaged_peers: vec![3], ..whole.clone() }), [3, 4, 5]);
         assert_eq!(stoppable(status(), RegionView { is_disputed: true, ..whole.clone() }), [4, 5]);
         for (vitals, index) in asked.vitals.iter_mut().zip([60, 49, 50]) {
-            (vitals.cluster_version, vitals.commit_indexes) = (3, [(2, index)].into());
+            vitals.commit_indexes = [(2, index)].into();
         }
         assert_eq!(stoppable(asked, whole), [2, 4, 5]);
     }

@@ -5,13 +5,10 @@
 use proto::{admin::ReleaseSafePointRequest, placement::SettingsRow};
 use serde::Serialize;
 use serde_json::json;
-use types::{
-    ClusterVersion, Feature,
-    txn::{SafePoints, ServicePoint, Timestamp},
-};
+use types::txn::{SafePoints, ServicePoint, Timestamp};
 
 use crate::{
-    Changing, Code, Context, Failure, Moment, Result,
+    Changing, Code, Context, Moment, Result,
     key_format::{KeyFormat, shell_quoted},
     output::{Answer, Reading},
     print_line,
@@ -101,11 +98,6 @@ async fn list(context: &Context) -> Result<Answer> {
 async fn release(changing: &Changing, service: String) -> Result<Code> {
     let context = changing.endpoints.context()?;
     let (settings, name) = (context.settings().await?.0, shown(&service));
-    if !ClusterVersion::of_field(settings.cluster_version).has(Feature::ServiceRelease) {
-        let text =
-            format!("nothing was done: this needs cluster version {}", Feature::ServiceRelease.since());
-        return Err(Failure::new(Code::Refused, text).hint("run `sheaf upgrade finalize`"));
-    }
     let held = lines(&points_of(settings)).into_iter().find(|line| line.service == name);
     let (consequences, done) = match held {
         Some(Line { at, .. }) => (

@@ -6,7 +6,7 @@ use proto::admin::ClusterStatusResponse;
 use proto::placement::{Balancing, ChangeSettings, SettingsRow, Zones, rehearse::Change};
 use serde::Serialize;
 use serde_json::json;
-use types::{Balance, ClusterVersion, Feature};
+use types::Balance;
 
 use crate::{
     Code, Context, Failure, Result,
@@ -77,22 +77,19 @@ pub enum Name {
     LeaderZones,
     /// The time with little load after which small neighbouring regions are merged, from 10s to 365d, or `never`.
     MergeAfter,
-    /// The age of the last backup at which `sheaf check` and an alert report it, from 1s to 365d, or `never`. It needs cluster
-    /// version 2.
+    /// The age of the last backup at which `sheaf check` and an alert report it, from 1s to 365d, or `never`.
     BackupMaxAge,
-    /// The MVCC retention time: how long overwritten values stay readable, and so the longest transaction, from 5s to 365d. It
-    /// needs cluster version 2.
+    /// The MVCC retention time: how long overwritten values stay readable, and so the longest transaction, from 5s to 365d.
     VersionLife,
-    /// The number of replicas of each region: 1, 3, 5 or 7. Also named `copies`. It needs cluster version 2.
+    /// The number of replicas of each region: 1, 3, 5 or 7. Also named `copies`.
     #[value(name = "replicas", alias = "copies")]
     Copies,
     /// The kinds of balancing, separated by commas: replicas (shown as `copies`), space, leaders, load, splits and speed; or
-    /// `all`, or `none`. It needs cluster version 2.
+    /// `all`, or `none`.
     BalanceBy,
-    /// The interval at which the scrub compares the replicas of each region, from 10s to 365d, or `never`. It needs cluster
-    /// version 2.
+    /// The interval at which the scrub compares the replicas of each region, from 10s to 365d, or `never`.
     ScrubEvery,
-    /// The time for which the changes of feeds are kept for watches and continuous backups, from 5s to 30d. It needs cluster version 4.
+    /// The time for which the changes of feeds are kept for watches and continuous backups, from 5s to 30d.
     ChangeLife,
 }
 
@@ -159,16 +156,6 @@ async fn change(changing: &Changing, name: Name, value: &str, expected: Option<S
     let (mut request, context) = (parse(value)?, changing.endpoints.context()?);
     let (settings, status) = context.settings().await?;
     let old = name.line(&settings).value;
-    // An older store would ignore the field, and report success.
-    if let Some(feature) =
-        name.feature().filter(|it| !ClusterVersion::of_field(settings.cluster_version).has(*it))
-    {
-        let failure = Failure::new(
-            Code::Refused,
-            format!("nothing was done: {} needs cluster version {}", name.text(), feature.since()),
-        );
-        return Err(failure.hint("run `sheaf upgrade finalize`"));
-    }
     if let Some(expected) = expected {
         if parse(&expected)? != parse(&old)? {
             return Err(Failure::new(
@@ -206,21 +193,6 @@ impl Name {
         Name::ScrubEvery,
         Name::ChangeLife,
     ];
-
-    fn feature(self) -> Option<Feature> {
-        match self {
-            Name::Balancing
-            | Name::ReplaceAfter
-            | Name::SessionLife
-            | Name::LeaderZones
-            | Name::MergeAfter => None,
-            Name::BackupMaxAge => Some(Feature::BackupRecords),
-            Name::VersionLife => Some(Feature::Transactions),
-            Name::Copies | Name::BalanceBy => Some(Feature::Balancing),
-            Name::ScrubEvery => Some(Feature::Scrub),
-            Name::ChangeLife => Some(Feature::Feeds),
-        }
-    }
 
     /// Returns the name in the stores' rows, in backups and in JSON.
     fn stored_name(self) -> &'static str {
@@ -266,7 +238,7 @@ impl Name {
             Name::LeaderZones => row.leader_zones.join(","),
             Name::MergeAfter => time_or_never(row.merge_after_millis),
             Name::BackupMaxAge => time_or_never(row.backup_max_age_millis),
-            // Rows of older clusters lack it.
+            // The oldest rows lack it.
             Name::SessionLife if row.session_life_millis == 0 => self.default().to_owned(),
             Name::SessionLife => units::exactly(Duration::from_millis(row.session_life_millis)),
             Name::VersionLife if row.version_life_millis == 0 => self.default().to_owned(),

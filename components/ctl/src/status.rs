@@ -11,7 +11,7 @@ use crate::{
     machines, op,
     output::{Answer, Reading},
     top, units,
-    verdict::{Judgement, Verdict, copies_wanted, stores_that_may_fail},
+    verdict::{Judgement, Verdict, stores_that_may_fail},
     zones,
 };
 
@@ -70,7 +70,7 @@ pub(crate) async fn answer(context: &Context, status: &ClusterStatusResponse) ->
         // It is above 2^53.
         "cluster_id": settings.cluster_id.to_string(),
         "keys": keys_of(&settings),
-        "copies_wanted": copies_wanted(status),
+        "copies_wanted": status.copies_wanted,
         "placement_leader": status.placement_leader_store_id,
         "regions": region_counts(status),
         "last_backup": last_backup,
@@ -87,7 +87,7 @@ pub(crate) async fn answer(context: &Context, status: &ClusterStatusResponse) ->
         Some(count) => format!("{} running: sheaf op list. ", units::counted(count, "operation")),
     };
     let regions = units::counted(status.region_count, "region");
-    let copies = units::counted(copies_wanted(status).into(), "replica");
+    let copies = units::counted(status.copies_wanted.into(), "replica");
     let zones = if zones::are_labelled(status) { "" } else { "No store has a zone. " };
     let totals =
         format!("{regions}, {copies} configured for each. {zones}{running}Cluster {}.", settings.cluster_id);

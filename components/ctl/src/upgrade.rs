@@ -1,6 +1,6 @@
 //! `sheaf upgrade`: the versions of the stores, and the step that ends the way back.
 //!
-//! It asks each store for its own versions: a store of an older binary would drop them from what it passes on.
+//! It asks each store for its own versions: its row in placement lags behind a restart.
 
 use futures::future::join_all;
 use proto::{
@@ -152,7 +152,7 @@ async fn finalize(changing: &Changing, waiting: &WaitFlags) -> Result<Code> {
         if versions.is_finalized(version) {
             return Ok(Progress::Ended(()));
         }
-        // A store that was rolled back may have led placement, and dropped the request.
+        // A recovery of placement may have lost the request.
         if versions.target < version && versions.obstacle().is_none() {
             begin().await?;
         }
@@ -268,11 +268,9 @@ impl StoreVersions {
             async { context.at(&row.address)?.stats("ask for the versions", VitalsRequest::default()).await };
         let vitals = timeout(SETTLE_MAX, asked).await.ok().and_then(Result::ok);
         let vitals = vitals.filter(|vitals| vitals.store_id == row.id);
-        // A binary of the first version gives no account of itself.
-        let first = || StoreRow { binary_version: row.binary_version.clone(), ..StoreRow::default() };
-        let own =
-            vitals.as_ref().map_or_else(|| row.clone(), |vitals| vitals.store.clone().unwrap_or_else(first));
-        let version = |number| ClusterVersion::of_field(number).0;
+        let own = vitals.as_ref().and_then(|vitals| vitals.store.as_ref()).unwrap_or(row).clone();
+        // A silent store may not have started since it wrote a row of format 1, which has no numbers.
+        let version = |number: u32| number.max(ClusterVersion::OLDEST_STORED.0);
         StoreVersions {
             id: row.id,
             is_silent: vitals.is_none(),
@@ -281,7 +279,7 @@ impl StoreVersions {
             cluster_version_min: version(own.cluster_version_min),
             cluster_version_max: version(own.cluster_version_max),
             data_format: version(own.data_format),
-            cluster_version: vitals.map(|vitals| version(vitals.cluster_version)),
+            cluster_version: vitals.map(|vitals| vitals.cluster_version),
         }
     }
 }

@@ -160,7 +160,7 @@ fn degradation(status: &ClusterStatusResponse) -> Option<Judgement> {
         return None;
     };
     let mut text = format!("Every region can be read and written, but {lack}.{faults}");
-    let (store_count, wanted) = (status.stores.len() as u64, u64::from(copies_wanted(status)));
+    let (store_count, wanted) = (status.stores.len() as u64, u64::from(status.copies_wanted));
     if problem.is_some() && store_count < wanted {
         let (stores, missing) = (units::counted(store_count, "store"), wanted - store_count);
         text += &format!(" The cluster has {stores} for {wanted} replicas: add {missing} more.");
@@ -170,7 +170,7 @@ fn degradation(status: &ClusterStatusResponse) -> Option<Judgement> {
 
 fn health(status: &ClusterStatusResponse) -> Judgement {
     let may_fail = match stores_that_may_fail(status) {
-        0 if copies_wanted(status) == 1 => "No store may fail: the cluster keeps one replica.".to_owned(),
+        0 if status.copies_wanted == 1 => "No store may fail: the cluster keeps one replica.".to_owned(),
         0 => "No store may fail.".to_owned(),
         1 => format!("Any one store may fail.{}{}", zones::sentence(status), machines::sentence(status)),
         count => {
@@ -212,21 +212,13 @@ pub(crate) fn refused_percent(period: &Period) -> Option<f64> {
     (refused >= OVERLOAD_PER_SECOND_MIN && share >= OVERLOAD_SHARE_MIN).then_some(100.0 * share)
 }
 
-/// Returns the number of copies that each region should have.
-pub(crate) fn copies_wanted(status: &ClusterStatusResponse) -> u32 {
-    match status.copies_wanted {
-        0 => status.settings.as_ref().map_or(0, |settings| settings.voter_count),
-        count => count,
-    }
-}
-
 /// Returns the number of stores whose loss no region would notice, in a cluster whose regions have all their copies.
 pub(crate) fn stores_that_may_fail(status: &ClusterStatusResponse) -> usize {
     let spare = |voter_count: usize| voter_count.saturating_sub(1) / 2;
     let live = status.stores.iter().filter(|store| store.is_alive).count();
     let voters = |group: &Region| group.peers.iter().filter(|peer| peer.role() == PeerRole::Voter).count();
     let placement = status.placement_group.as_ref().map_or(0, voters);
-    spare(live.min(copies_wanted(status) as usize)).min(spare(placement))
+    spare(live.min(status.copies_wanted as usize)).min(spare(placement))
 }
 
 #[cfg(test)]

@@ -9,10 +9,9 @@ use crate::units;
 /// The keys of the labels that placement reads.
 const LEVELS: [&str; 3] = ["zone", "rack", "host"];
 
-/// Returns whether every region keeps its majority without any one zone. `None`: no store has a zone, or the store that has
-/// answered does not judge zones.
+/// Returns whether every region keeps its majority without any one zone. `None`: no store has a zone.
 pub(crate) fn may_any_fail(status: &ClusterStatusResponse) -> Option<bool> {
-    (are_labelled(status) && status.copies_wanted > 0).then_some(status.vital_zones.is_empty())
+    are_labelled(status).then_some(status.vital_zones.is_empty())
 }
 
 pub(crate) fn are_labelled(status: &ClusterStatusResponse) -> bool {
@@ -136,7 +135,5 @@ mod tests {
             assert!(summary.ends_with(end), "{labels:?}: {summary}");
             assert_eq!(codes(&status), wanted, "{labels:?}");
         }
-        let old = ClusterStatusResponse { copies_wanted: 0, ..labelled(["zone=a", "zone=a", "zone=b"], &[]) };
-        assert_eq!(may_any_fail(&old), None, "a store of version 1 names no vital zones");
     }
 }

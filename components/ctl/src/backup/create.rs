@@ -6,7 +6,7 @@ use backup::{
 };
 use client::KeyRange;
 use proto::placement::{ChangeSettings, LastBackup};
-use types::{Feature, WallTime};
+use types::WallTime;
 
 use super::{
     failure::warn_of_disputes,
@@ -48,14 +48,6 @@ pub(super) async fn run(args: Args) -> Result<Code> {
     let repository =
         args.place.open(if args.dry_run { IfMissing::Pretend } else { IfMissing::Create }).await?;
     let cluster = Cluster::connect(&args.endpoints).await?;
-    // The cluster may still go back to a binary that cannot read such a backup.
-    if args.place.has_key() && !cluster.settings.cluster_version.has(Feature::EncryptedBackups) {
-        return Err(Failure::new(
-            Code::Refused,
-            "nothing was done: an encrypted backup needs cluster version 3",
-        )
-        .hint("run `sheaf upgrade finalize`"));
-    }
     let options = CreateOptions {
         origin: cluster.known_origin(),
         now: WallTime(Moment::now().0),
@@ -206,15 +198,9 @@ pub(super) async fn record(
     taken_at_millis: u64,
     corrupt_count: u64,
 ) -> Code {
-    if !cluster.settings.cluster_version.has(Feature::BackupRecords) {
-        print_error("`sheaf status` shows backups only after `sheaf upgrade finalize`.");
-        return Code::Done;
-    }
     if cluster.settings.backup_max_age.is_zero() {
         print_line("To be alerted when backups stop: sheaf setting set backup_max_age 26h");
     }
-    let corrupt_count =
-        if cluster.settings.cluster_version.has(Feature::CorruptBackups) { corrupt_count } else { 0 };
     let last_backup = Some(LastBackup { id: id.to_string(), taken_at_millis, corrupt_count });
     let change = ChangeSettings { last_backup, ..ChangeSettings::default() };
     cluster.change("record the backup in the cluster", change).await.map_or_else(

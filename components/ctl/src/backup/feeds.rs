@@ -3,7 +3,7 @@
 use client::{Client, Cursor, WatchError};
 use proto::placement::ChangeSettings;
 use types::{
-    ClusterSettings, Feature, KeyMode, KeyRange, WallTime,
+    ClusterSettings, KeyMode, KeyRange, WallTime,
     feed::{Feed, FeedsChange},
     memcomparable::decode_range,
     txn::Timestamp,
@@ -14,10 +14,6 @@ use crate::{Code, Failure, Moment, Result};
 /// Returns the request that creates a feed of stored keys, unless it would be refused.
 pub(crate) fn creation(settings: &ClusterSettings, name: &str, range: &KeyRange) -> Result<ChangeSettings> {
     let refused = |reason: &str| Failure::new(Code::Refused, format!("nothing was done: {reason}"));
-    // An older store would ignore the field, and report success.
-    if !settings.cluster_version.has(Feature::Feeds) {
-        return Err(refused("a feed needs cluster version 4").hint("run `sheaf upgrade finalize`"));
-    }
     let feed = Feed { name: name.to_owned(), range: range.clone(), ..Feed::default() };
     let change = FeedsChange { created: Some(feed), ..FeedsChange::default() };
     settings.feeds.changed(change.clone(), WallTime(0)).map_err(|reason| refused(&reason))?;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use backup::{Origin, Restore};
 use proto::placement::ChangeSettings;
-use types::{ClusterSettings, Feature, KeyMode, KeyRange, Keyspace};
+use types::{ClusterSettings, KeyMode, KeyRange, Keyspace};
 
 use super::{storage::Storage, stores::Cluster};
 use crate::{Code, Failure, Result, keyspace_args::KeyspaceArgs, units};
@@ -14,8 +14,7 @@ const LISTED_MAX: usize = 10;
 
 /// Returns the names for a manifest.
 pub(super) fn names(settings: &ClusterSettings) -> BTreeMap<String, u32> {
-    let known = settings.all_keyspaces().filter(|_| settings.cluster_version.has(Feature::BackupKeyspaces));
-    known.map(|it| (it.name, it.id)).collect()
+    settings.all_keyspaces().map(|it| (it.name, it.id)).collect()
 }
 
 /// Returns the stored keys of a range in the named keyspace. The backup's names come before the cluster's.
@@ -110,14 +109,11 @@ fn keyspaces_of(origin: &Origin) -> impl Iterator<Item = Keyspace> {
 
 #[cfg(test)]
 mod tests {
-    use types::ClusterVersion;
-
     use super::*;
 
     fn cluster(keyspaces: &[(u32, &str)]) -> ClusterSettings {
         ClusterSettings {
             key_mode: KeyMode::Keyspaces,
-            cluster_version: ClusterVersion::LATEST,
             keyspaces: keyspaces.iter().map(|&(id, name)| Keyspace { id, name: name.to_owned() }).collect(),
             ..ClusterSettings::default()
         }

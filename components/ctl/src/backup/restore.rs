@@ -223,13 +223,11 @@ async fn prepare<'a>(
         prepared => prepared?,
     };
     check_cluster(args, cluster, &restore.manifest)?;
-    if cluster.settings.cluster_version.has(types::Feature::AutoRegionSize) {
-        // The region size will rise with the restored data. Stores split the regions that are filled before that.
-        let data_bytes = restore.manifest.totals(&restore.options.range).bytes;
-        let store_count = (cluster.status.stores.len() as u64).max(cluster.settings.voter_count.into());
-        let store_bytes = data_bytes / store_count.max(1) * u64::from(cluster.settings.voter_count);
-        restore.options.region_bytes = region_bytes.max(types::RegionSize::auto_bytes(store_bytes) / 2);
-    }
+    // The region size will rise with the restored data. Stores split the regions that are filled before that.
+    let data_bytes = restore.manifest.totals(&restore.options.range).bytes;
+    let store_count = (cluster.status.stores.len() as u64).max(cluster.settings.voter_count.into());
+    let store_bytes = data_bytes / store_count.max(1) * u64::from(cluster.settings.voter_count);
+    restore.options.region_bytes = region_bytes.max(types::RegionSize::auto_bytes(store_bytes) / 2);
     Ok(restore)
 }
 
@@ -296,8 +294,6 @@ async fn carry_out(args: &Args, cluster: &Cluster, restore: &mut Restore<'_>) ->
 /// Refuses a cluster that cannot take the backup, and clusters that the operator does not expect.
 fn check_cluster(args: &Args, cluster: &Cluster, manifest: &Manifest) -> Result<()> {
     let (endpoints, origin) = (&args.changing.endpoints, &manifest.origin.cluster_id);
-    // Stores of older binaries name their cluster only in its settings.
-    endpoints.cluster.check(cluster.settings.cluster_id.0)?;
     if let Some(expected) =
         args.expect_origin.or(endpoints.expect_cluster).filter(|expected| expected.to_string() != *origin)
     {
@@ -311,9 +307,6 @@ fn check_cluster(args: &Args, cluster: &Cluster, manifest: &Manifest) -> Result<
             &format!("the backup has {wanted} keys, and the cluster {keys}"),
             &format!("initialise a cluster with: sheaf init --keys {wanted}"),
         );
-    }
-    if !cluster.settings.cluster_version.has(Feature::BackupRecords) {
-        return refused("a restore needs cluster version 2", "run `sheaf upgrade finalize`");
     }
     Ok(())
 }
@@ -391,10 +384,6 @@ fn consequences(
             .then(|| r"Without --keyspace, a key begins with its kind and its keyspace, as in r\x00\x00\x01user/.".to_owned()),
         keyspaces::plan(&manifest.origin, missing),
         roles.line(),
-        (restore.is_resumed() && !settings.cluster_version.has(Feature::RestoreOwners)).then(|| {
-            "End the earlier command first: stores refuse its writes only from cluster version 3 on."
-                .to_owned()
-        }),
         Some(match settings.cluster_version.has(Feature::ClosedRanges) {
             true => "The range refuses clients until the end".to_owned(),
             false => "Stop the clients of the range: stores refuse them only from cluster version 5 on".to_owned(),

@@ -25,10 +25,9 @@ use tokio::{
 use tonic::{Response, Status};
 use types::{
     ClusterSettings, ClusterVersion, CutReport, CutStep, Feature, KeyMode, OpenRestore, Page, PinRead,
-    RegionRoute, Restores, StoreId, StoredPair, size::needs_version_3, txn::Timestamp,
+    RegionRoute, Restores, StoreId, txn::Timestamp,
 };
 
-use super::records::{Records, key_text};
 use crate::{
     Code, Context, Endpoints, Failure, Result,
     cluster::{keys_of, store_lines},
@@ -181,7 +180,7 @@ impl Cluster {
         }
     }
 
-    /// Returns the settings through placement's log, unless placement is silent or has an older binary.
+    /// Returns the settings through placement's log, unless placement is silent.
     pub(super) async fn fresh_settings(&self) -> Option<SettingsRow> {
         let stores = self.each();
         let question = async |channel| BackupClient::new(channel).get_restores(GetRestores {}).await;
@@ -222,8 +221,7 @@ impl Cluster {
 
     /// Returns the part of a range that has keys of transactions.
     fn txn_part(&self, range: &KeyRange) -> Option<KeyRange> {
-        let all =
-            self.settings.key_mode.txn_range().filter(|_| self.version.get().has(Feature::Transactions))?;
+        let all = self.settings.key_mode.txn_range()?;
         Some(all.intersection(range)).filter(|part| !part.is_empty())
     }
 
@@ -256,24 +254,8 @@ impl Cluster {
     }
 
     async fn writer(&self, restore: &OpenRestore) -> backup::Result<&Loader> {
-        // No store refuses a restore without an owner, so the command looks before each write.
-        if restore.owner == 0 {
-            self.await_open(Some(restore)).await?;
-        }
         let connect = async || self.any().loader(self.settings.key_mode, restore.owner).await;
         self.writer.get_or_try_init(connect).await.map_err(Error::port)
-    }
-
-    /// Fails unless a store soon knows this as the open restore. Returns the revision of its settings.
-    async fn await_open(&self, open: Option<&OpenRestore>) -> backup::Result<u64> {
-        for _ in 0..RECORD_ATTEMPTS {
-            let Records(settings) = Records::of(&self.any().status().await.map_err(Error::port)?);
-            if settings.restore.as_deref() == open {
-                return Ok(settings.revision);
-            }
-            sleep(RECORD_PAUSE).await;
-        }
-        Err(Error::RestoreChanged)
     }
 
     /// Returns the newest record of restores that a store has heard of.
@@ -295,21 +277,15 @@ impl Stores for Cluster {
 
     /// Without placement no restore begins, and a backup is needed most. So the stores' memory stands in.
     async fn restores(&self) -> backup::Result<Restores> {
-        if self.version.get().has(Feature::RestoreOwners) {
-            let question = async |channel| BackupClient::new(channel).get_restores(GetRestores {}).await;
-            match Box::pin(self.any().call(RESTORES_TIMEOUT, "ask for open restores", question)).await {
-                Err(failure) if failure.may_pass() => {}
-                answer => return answer.map_err(Error::port)?.try_into().map_err(Error::port),
-            }
+        let question = async |channel| BackupClient::new(channel).get_restores(GetRestores {}).await;
+        match Box::pin(self.any().call(RESTORES_TIMEOUT, "ask for open restores", question)).await {
+            Err(failure) if failure.may_pass() => self.remembered_restores().await,
+            answer => answer.map_err(Error::port)?.try_into().map_err(Error::port),
         }
-        self.remembered_restores().await
     }
 
     /// A backup is needed most when placement is lost, so the command goes on without an answer.
     async fn flawed_regions(&self, range: &KeyRange) -> backup::Result<Vec<RegionRoute>> {
-        if !self.version.get().has(Feature::Scrub) {
-            return Ok(Vec::new());
-        }
         let key_mode = self.settings.key_mode;
         let [start_key, end_key] =
             [&range.start_key, &range.end_key].map(|key| key_mode.named_bound(key.clone()));
@@ -420,54 +396,20 @@ impl Stores for Cluster {
 }
 
 impl Target for Cluster {
-    fn check(&self, pair: &StoredPair) -> backup::Result<()> {
-        if pair.key.is_empty() && !self.version.get().has(Feature::EmptyKey) {
-            let text = "nothing was done: the backup has the empty key, which needs cluster version 4";
-            return Err(Error::port(Failure::new(Code::Refused, text).hint("run `sheaf upgrade finalize`")));
-        }
-        let is_txn = || self.txn_part(&KeyRange::ALL).is_some_and(|part| part.contains_key(&pair.key));
-        if !needs_version_3(&pair.key, &pair.value)
-            || self.version.get().has(Feature::LargePrewrites)
-            || !is_txn()
-        {
-            return Ok(());
-        }
-        let text = format!(
-            "nothing was done: stores of version 2 refuse the large value of \"{:.40}\"",
-            key_text(&pair.key, self.settings.key_mode)
-        );
-        Err(Error::port(Failure::new(Code::Refused, text).hint("run `sheaf upgrade finalize`")))
-    }
-
     async fn draw_owner(&self) -> backup::Result<u64> {
-        if !self.version.get().has(Feature::RestoreOwners) {
-            return Ok(0);
-        }
         Ok(self.timestamp().await?.0)
     }
 
     async fn record(&self, seen: &Restores, open: Option<OpenRestore>) -> backup::Result<Restores> {
-        let has_owner = match open.as_ref().or(seen.open.as_ref()) {
-            Some(open) => open.owner > 0,
-            None if self.version.get().has(Feature::RestoreOwners) => true,
-            None => return Ok(seen.clone()),
-        };
-        if !has_owner {
-            let revision = self.await_open(seen.open.as_ref()).await?;
-            // A whole restore leaves no other trace than two changes of the settings.
-            if seen.open.is_none() && revision >= self.settings.revision + 2 {
-                return Err(Error::RestoreChanged);
-            }
-        }
         let change = ChangeSettings {
             begun_restore: open.clone().map(Into::into),
             ended_restore: seen.open.clone().filter(|_| open.is_none()).map(Into::into),
-            seen_restore_revision: has_owner.then_some(seen.revision),
+            seen_restore_revision: Some(seen.revision),
             ..ChangeSettings::default()
         };
         let action = if open.is_some() { "become the owner of the restore" } else { "end the restore" };
         Box::pin(self.change(action, change)).await.map_err(Error::port)?;
-        Ok(Restores { open, revision: seen.revision + u64::from(has_owner) })
+        Ok(Restores { open, revision: seen.revision + 1 })
     }
 
     fn closes_ranges(&self) -> bool {
@@ -515,7 +457,7 @@ impl Target for Cluster {
         if let Some(part) = self.txn_part(&range) {
             if self.closes_ranges() {
                 Box::pin(self.locks_ended.get_or_try_init(|| self.end_locks(&restore.range))).await?;
-            } else if range == restore.range && self.version.get().has(Feature::RestoreSafePoints) {
+            } else if range == restore.range {
                 // Below cluster version 5 the deletion ends older snapshots in whole regions, so other keys must not share them.
                 let all = self.txn_part(&KeyRange::ALL).unwrap_or_default();
                 let mut bounds = vec![part.start_key.clone(), part.end_key.clone()];

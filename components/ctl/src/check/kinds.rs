@@ -144,9 +144,9 @@ fn of_stores() -> Vec<Alert> {
     let restarts = r#"changes(process_start_time_seconds{job="sheaf"}[30m]) > 3"#;
     let not_serving = ("not-serving", Topic::Stores, Wrong);
     let unfit = r#"max without (reason) (sheaf_store_unfit{reason!~"resigned|damaged"}) > 0"#;
-    // The room swings with each flush. An older store reports only its free bytes.
+    // The room swings with each flush.
     let nearly_full = &format!(
-        "100 * (min_over_time(sheaf_store_room_bytes[2m]) or sheaf_store_available_bytes) / sheaf_store_capacity_bytes < {ROOM_PERCENT_MIN}"
+        "100 * min_over_time(sheaf_store_room_bytes[2m]) / sheaf_store_capacity_bytes < {ROOM_PERCENT_MIN}"
     );
     let days = EXPIRY_WARNING.as_secs() / 86_400;
     vec![

@@ -367,10 +367,8 @@ fn of_stats(status: &ClusterStatusResponse, vitals: &Vitals) -> Vec<Finding> {
         found.push(finding.since(since(vitals, |period| refused_percent(period).is_some())));
     }
     let is_nearly_full = |period: &Period| {
-        // An older store does not name the size of its device.
-        let capacity_bytes = period.capacity_bytes.max(period.free_bytes.saturating_add(period.used_bytes));
         period.free_bytes.saturating_sub(vitals.reserve_bytes)
-            < capacity_bytes / 100 * kinds::ROOM_PERCENT_MIN
+            < period.capacity_bytes / 100 * kinds::ROOM_PERCENT_MIN
     };
     if let Some(began) = since(vitals, is_nearly_full) {
         let what = format!(

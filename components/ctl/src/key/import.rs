@@ -8,14 +8,12 @@ use std::{
 };
 
 use client::{Bytes, Client, KeyMode, Pair, core::Work};
-use types::{
-    ClusterVersion, Feature, KeyspacePart, WallTime, memcomparable::encode_key, size::needs_version_3,
-};
+use types::{KeyspacePart, WallTime, memcomparable::encode_key};
 use xxhash_rust::xxh3::xxh3_128_with_seed;
 
 use super::file::{Format, RowReader};
 use crate::{
-    Changing, Code, Context, Failure, Moment, Result, backup::records::Records, keyspace_args::KeyspaceArgs,
+    Changing, Code, Failure, Moment, Result, backup::records::Records, keyspace_args::KeyspaceArgs,
     lines::Flaw, print_line, request::patiently, units,
 };
 
@@ -49,8 +47,6 @@ struct Survey {
     skipped_count: u64,
     /// The first row that a cluster of transactions, or the named keyspace, would refuse.
     refused: Option<Flaw>,
-    /// The first line that it would refuse below version 3.
-    largest_line: Option<u64>,
     /// The numbers of the rows whose keys come again, ascending.
     superseded: Vec<u64>,
 }
@@ -65,8 +61,12 @@ pub(super) async fn run(Args { file, format, keyspace, changing }: Args) -> Resu
         .map_err(|flaw| flawed(flaw).hint("nothing was written: correct the file, and repeat the command"))?;
     let context = changing.endpoints.context()?;
     let client = keyspace.client(&context).await?;
-    if let Some(cause) = survey.refusal(&context, client.key_mode()).await? {
-        return Err(Failure::new(Code::Refused, format!("nothing was written: {name}, {cause}")));
+    if let Some(Flaw { line, cause }) = survey.refused.as_ref().filter(|_| client.key_mode() != KeyMode::Raw)
+    {
+        return Err(Failure::new(
+            Code::Refused,
+            format!("nothing was written: {name}, line {line}: {cause}"),
+        ));
     }
     let Survey { row_count, size_bytes, skipped_count, superseded, .. } = survey;
     let (keys, size) = (units::counted(row_count - superseded.len() as u64, "key"), units::size(size_bytes));
@@ -114,26 +114,6 @@ pub(super) async fn run(Args { file, format, keyspace, changing }: Args) -> Resu
     Ok(Code::Done)
 }
 
-impl Survey {
-    /// Returns the reason for which the cluster would refuse a row.
-    async fn refusal(&self, context: &Context, key_mode: KeyMode) -> Result<Option<String>> {
-        Ok(match (key_mode, &self.refused, self.largest_line) {
-            (KeyMode::Txn | KeyMode::Keyspaces, Some(Flaw { line, cause }), _) => {
-                Some(format!("line {line}: {cause}"))
-            }
-            (KeyMode::Txn | KeyMode::Keyspaces, None, Some(line)) => {
-                let version = ClusterVersion::of_field(context.settings().await?.0.cluster_version);
-                (!version.has(Feature::LargePrewrites)).then(|| {
-                    format!(
-                        "line {line}: so large a value needs cluster version 3: run `sheaf upgrade finalize`"
-                    )
-                })
-            }
-            (KeyMode::Raw | KeyMode::Txn | KeyMode::Keyspaces, ..) => None,
-        })
-    }
-}
-
 /// Opens a file that can be read again. A stream goes to a temporary file.
 fn open(path: &Path) -> io::Result<File> {
     let mut stream: Box<dyn io::Read> = if path == "-" {
@@ -174,9 +154,6 @@ fn survey(
         if survey.refused.is_none() {
             survey.refused =
                 row.check(&stored_key, is_txn).err().map(|cause| Flaw { line: rows.line, cause });
-        }
-        if is_txn && needs_version_3(&stored_key, &row.pair.value) {
-            survey.largest_line.get_or_insert(rows.line);
         }
         ascends &= survey.row_count == 1 || last_key < row.pair.key;
         last_key = row.pair.key;

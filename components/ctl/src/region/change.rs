@@ -16,7 +16,6 @@ use crate::{
     cluster::{is_voter, leader_store, region_of, store_lines},
     context::Admin,
     op, print_error, print_line, units,
-    verdict::copies_wanted,
 };
 
 pub(super) async fn merge(args: &Merge) -> Result<Code> {
@@ -88,7 +87,7 @@ pub(super) async fn relocate(args: &Move) -> Result<Code> {
     changing.rehearse(&context, &action, Change::StartOperation(change)).await?;
     let consequences = format!("{}: its replica on store {from} will move to store {to}", described(&view))
         + &losses(&view, *from);
-    if !changing.is_agreed(&(consequences + &pinning.remark(&context).await?))? {
+    if !changing.is_agreed(&(consequences + &pinning.remark()))? {
         return Ok(Code::Done);
     }
     let request = MovePeersRequest {
@@ -119,9 +118,9 @@ pub(super) async fn change_peer(args: &Peer, is_added: bool) -> Result<Code> {
     if view.is_disputed && !is_added {
         print_error(&Box::pin(removal_warning(&context, region_id)).await);
     }
-    let held = args.pinning.remark(&context).await?;
+    let held = args.pinning.remark();
     let left_count = voters(&view).iter().filter(|id| **id != store_id).count();
-    let remark = match is_added || left_count >= copies_wanted(&context.status().await?) as usize {
+    let remark = match is_added || left_count >= context.status().await?.copies_wanted as usize {
         true => held,
         false => "\nPlacement will add another one, because the setting replicas asks for more.".to_owned(),
     };
@@ -157,7 +156,7 @@ pub(super) async fn lead(args: &Lead) -> Result<Code> {
         Some(store) => format!("store {on} will lead region {region_id} instead of store {store}"),
         None => format!("store {on} will lead region {region_id}, which has no leader now"),
     };
-    if !changing.is_agreed(&(consequences + &pinning.remark(&context).await?))? {
+    if !changing.is_agreed(&(consequences + &pinning.remark()))? {
         return Ok(Code::Done);
     }
     let request = TransferLeaderRequest { region_id, to_store_id: on, pin: pinning.wire() };

@@ -7,7 +7,7 @@ use proto::admin::{
 use serde_json::{Value, json};
 
 use crate::{
-    Code, Context, Failure, Result,
+    Code, Context, Result,
     cluster::store_lines,
     key_format::{KeyFormat, RangeArgs},
     keyspace_args::{KeyspaceArgs, settings_of},
@@ -77,12 +77,7 @@ pub(super) async fn fetch_one(
     vitals: Option<VitalsRequest>,
 ) -> Result<ClusterStatusResponse> {
     let map = Some(MapRequest { range: Some(range.into()), column_count_max: axis.width });
-    let status = context.status_for(ClusterStatusRequest { vitals, map }).await?;
-    if status.map.is_none() && status.settings.is_some() {
-        let text = format!("the binary of store {} is too old to draw a map", status.answered_by_store_id);
-        return Err(Failure::new(Code::Refused, text).hint("name a newer store with --addr"));
-    }
-    Ok(status)
+    context.status_for(ClusterStatusRequest { vitals, map }).await
 }
 
 pub(crate) fn answer(status: &ClusterStatusResponse, axis: Axis) -> Answer {

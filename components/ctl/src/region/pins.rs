@@ -11,11 +11,11 @@ use proto::{
 };
 use serde::Serialize;
 use serde_json::json;
-use types::{ClusterVersion, Feature, PinKind, PinTime};
+use types::{PinKind, PinTime};
 
 use super::{Id, show::quoted};
 use crate::{
-    Code, Context, Failure, Result,
+    Code, Context, Result,
     change::Changing,
     cluster::region_of,
     key_format::KeyFormat,
@@ -86,10 +86,9 @@ impl Pinning {
     }
 
     /// Returns a further line of an order's consequences: the time for which it holds.
-    pub(super) async fn remark(self, context: &Context) -> Result<String> {
-        let has_pins = checked_version(context, self.time()).await?.has(Feature::Pins);
-        Ok(match self.time() {
-            time if time == PinTime::NONE || !has_pins => {
+    pub(super) fn remark(self) -> String {
+        match self.time() {
+            time if time == PinTime::NONE => {
                 "\nThe result will not be pinned, so placement may undo it.".to_owned()
             }
             PinTime::Default => {
@@ -100,14 +99,8 @@ impl Pinning {
             }
             PinTime::For(time) => format!("\nThe result will be pinned for {}.", units::exactly(time)),
             PinTime::UntilReleased => "\nThe result will be pinned until `sheaf region unpin`.".to_owned(),
-        })
+        }
     }
-}
-
-/// Returns the cluster version, unless it cannot keep a pin: an older store would ignore the pin, and report success.
-pub(super) async fn checked_version(context: &Context, time: PinTime) -> Result<ClusterVersion> {
-    let version = ClusterVersion::of_field(context.settings().await?.0.cluster_version);
-    time.check(version).map(|()| version).map_err(|reason| Failure::new(Code::Refused, reason))
 }
 
 impl Kind {
@@ -124,7 +117,6 @@ impl Kind {
 
 pub(super) async fn pin(Choice { region, only, changing }: &Choice) -> Result<Code> {
     let (context, region_id) = (changing.endpoints.context()?, region.region_id);
-    checked_version(&context, PinTime::UntilReleased).await?;
     context.region(region_id).await?;
     let kinds = Kind::chosen(*only);
     let (action, subject) =

@@ -23,7 +23,6 @@ use crate::{
         Table,
     },
     units,
-    verdict::copies_wanted,
 };
 
 /// The longest key that a table shows whole, in characters.
@@ -227,7 +226,7 @@ impl Line {
             leader: found.leader(),
             copies_counted: found.copy_count.map_or_else(|| live_voters.count(), |count| count as usize),
             copies,
-            copies_wanted: copies_wanted(status),
+            copies_wanted: status.copies_wanted,
             problems,
             explanation: words.join("; "),
             pins: pins::lines(view, format),

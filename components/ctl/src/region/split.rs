@@ -56,7 +56,7 @@ pub(super) async fn split(args: &Split) -> Result<Code> {
         (None, []) => "in half by size".to_owned(),
         (None, keys) => format!("at \"{}\"", input::escaped(&keys.join("\", \""))),
     };
-    let remark = args.pinning.remark(&context).await?;
+    let remark = args.pinning.remark();
     if !changing.is_agreed(&format!("{} will be split {place}{remark}", described(&view)))? {
         return Ok(Code::Done);
     }

@@ -9,7 +9,7 @@ use client::KeyRange;
 use proto::{admin::ListRegionsRequest, placement::rehearse::Change};
 use types::{Pin, PinKind, PinTime, Region, RegionRoute, StoreId};
 
-use super::pins::{Kind, checked_version, nouns, request};
+use super::pins::{Kind, nouns, request};
 use crate::{Changing, Code, Context, Failure, Result, print_line, units};
 
 /// The most regions that placement takes in one request.
@@ -57,7 +57,6 @@ struct Run {
 
 pub(super) async fn run(args: &Args) -> Result<Code> {
     let context = args.changing.endpoints.context()?;
-    checked_version(&context, PinTime::UntilReleased).await?;
     if let Some(id) = args.region_id {
         context.region(id).await?;
     }

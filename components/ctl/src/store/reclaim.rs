@@ -2,8 +2,7 @@
 
 use std::time::Duration;
 
-use proto::admin::{DiskUse, ReclaimRequest, Vitals, VitalsRequest};
-use types::{ClusterVersion, Feature};
+use proto::admin::{DiskUse, ReclaimRequest, VitalsRequest};
 
 use crate::{
     Code, Context, Failure, Result,
@@ -36,20 +35,12 @@ pub(super) async fn run(store_id: u64, args: Args) -> Result<Code> {
         return Err(Failure::new(Code::Unavailable, format!("store {store_id} does not answer"))
             .hint("start it with its data directory"));
     };
-    let Some(before) = vitals.disk_use else {
-        return Err(Failure::new(
-            Code::Refused,
-            format!("the binary of store {store_id} cannot reclaim space"),
-        )
-        .hint("upgrade it"));
-    };
+    let before = vitals.disk_use.unwrap_or_default();
     if !args.changing.is_agreed(&consequences(store_id, &before, args.trash))? {
         return Ok(Code::Done);
     }
     let mut leaders = Vec::new();
-    for store in
-        store_lines(&status).iter().filter(|store| stats_of(&status, store.id).is_some_and(removes_expired))
-    {
+    for store in store_lines(&status).iter().filter(|store| stats_of(&status, store.id).is_some()) {
         leaders.push(context.at(&store.address)?);
     }
     let request = ReclaimRequest { store_id, compacts: false, empties_trash: args.trash };
@@ -90,7 +81,7 @@ pub(super) async fn run(store_id: u64, args: Args) -> Result<Code> {
         units::about(took),
         units::size(after.used_bytes)
     ));
-    Ok(tell_rest(&after, vitals, failed_count.unwrap_or(0)))
+    Ok(tell_rest(&after, failed_count.unwrap_or(0)))
 }
 
 fn consequences(store_id: u64, before: &DiskUse, empties_trash: bool) -> String {
@@ -106,7 +97,7 @@ fn consequences(store_id: u64, before: &DiskUse, empties_trash: bool) -> String 
 }
 
 /// Names the space that has not come back.
-fn tell_rest(after: &DiskUse, vitals: &Vitals, failed_count: u64) -> Code {
+fn tell_rest(after: &DiskUse, failed_count: u64) -> Code {
     if after.trash_bytes > 0 {
         print_line(&format!(
             "Its trash keeps {} of that for up to an hour; --trash deletes it.",
@@ -114,7 +105,6 @@ fn tell_rest(after: &DiskUse, vitals: &Vitals, failed_count: u64) -> Code {
         ));
     }
     let problems = [
-        (!removes_expired(vitals)).then(|| "expired values stay until `sheaf upgrade finalize`".to_owned()),
         (failed_count > 0).then(|| {
             format!(
                 "expired values may be left in {}: run this again",
@@ -127,10 +117,6 @@ fn tell_rest(after: &DiskUse, vitals: &Vitals, failed_count: u64) -> Code {
     ];
     problems.iter().flatten().for_each(|problem| print_error(problem));
     if problems.iter().any(Option::is_some) { Code::Partial } else { Code::Done }
-}
-
-fn removes_expired(vitals: &Vitals) -> bool {
-    ClusterVersion::of_field(vitals.cluster_version).has(Feature::RemoveExpired)
 }
 
 async fn request_reclaim(store: &Context, request: ReclaimRequest) -> Result<()> {

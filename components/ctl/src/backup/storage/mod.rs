@@ -90,10 +90,6 @@ impl Place {
         }
     }
 
-    pub(super) fn has_key(&self) -> bool {
-        self.key_file.is_some()
-    }
-
     pub(super) fn no_backup(&self, id: Option<BackupId>) -> Failure {
         let id = id.map(|id| format!(" {id}")).unwrap_or_default();
         Failure::new(Code::NotFound, format!("{} has no complete backup{id}", self.location))
