@@ -215,8 +215,11 @@ async fn assemble(description: &Description, spawned: &Spawned, store_count: usi
         poll_for(CLUSTER_WAIT_MAX, async || spawned.operate(init).await)
             .await
             .context("initialize the cluster")?;
-        // A run measures the regions that it has asked for. An older binary lacks the setting, and does not go by load.
-        drop(spawned.operate("setting set balance_by copies,space,leaders,speed --yes").await);
+        // A run measures the regions that it has asked for.
+        let balancing = "setting set balance_by copies,space,leaders,speed --yes";
+        poll_for(CLUSTER_WAIT_MAX, async || spawned.operate(balancing).await)
+            .await
+            .context("stop balancing by load")?;
     }
     let credentials = Credentials::load(spawned.certs.as_deref(), false)?;
     let complete = poll_for(CLUSTER_WAIT_MAX, async || {

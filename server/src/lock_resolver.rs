@@ -10,7 +10,7 @@ use placement::MoveSafePoints;
 use telemetry::names;
 use tokio::{sync::watch, task::spawn_blocking};
 use types::{
-    ClusterSettings, Feature, KeyRange, WallTime,
+    ClusterSettings, KeyRange, WallTime,
     txn::{Lock, SafePoints, Timestamp},
 };
 
@@ -50,10 +50,6 @@ impl OwnStore for Process {
 
     fn are_timestamps_ahead(&self) -> bool {
         self.running.store.newest_timestamp().time() > self.wall()
-    }
-
-    fn has_transactions(&self) -> bool {
-        self.running.store.cluster_version().has(Feature::Transactions)
     }
 
     async fn find_locks(&self, range: KeyRange) -> Result<(Vec<Lock>, Option<KeyRange>), Failure> {

@@ -169,7 +169,7 @@ impl Client {
         self.driver.cluster_id()
     }
 
-    /// Returns the form of the cluster's keys. A store of the first version does not tell it, and counts as raw.
+    /// Returns the form of the cluster's keys. TiKV does not tell it, and counts as raw.
     #[must_use]
     pub fn key_mode(&self) -> KeyMode {
         self.driver.key_mode()

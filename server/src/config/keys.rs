@@ -300,7 +300,7 @@ pub(crate) const KEYS: &[Key] = &[
         name: "blob_size_min",
         default: "1KiB",
         range: "0B to 16MiB",
-        doc: "Values of this size or more are kept apart from their keys, from cluster version 2 on; 0B: none. Such values are rewritten less often, and scanned more slowly.",
+        doc: "Values of this size or more are kept apart from their keys; 0B: none. Such values are rewritten less often, and scanned more slowly.",
         set: |settings, text| size(text, 0, 16 << 20).map(|bytes| settings.engines.blob_bytes_min = bytes),
     },
     Key {

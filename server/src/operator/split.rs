@@ -10,7 +10,7 @@ use placement::{
     limits::{CALL_DEADLINE, DIVISION_PAUSE},
 };
 use tokio::time::{Instant, sleep};
-use types::{Feature, PinKind, PinTime, RegionId};
+use types::{PinKind, PinTime, RegionId};
 
 use crate::{
     clock::wall_now,
@@ -100,8 +100,7 @@ async fn pin_split(
 ) -> placement::Result<()> {
     let region_ids: Vec<_> =
         parts.regions.iter().map(|region| region.id).filter(|id| *id != parent_id).collect();
-    let is_wanted = time != PinTime::NONE && running.store.cluster_version().has(Feature::Pins);
-    let Some(&region_id) = region_ids.last().filter(|_| is_wanted) else { return Ok(()) };
+    let Some(&region_id) = region_ids.last().filter(|_| time != PinTime::NONE) else { return Ok(()) };
     let request = PinRegions { region_ids, kinds: vec![PinKind::Split], time, author: author.to_owned() };
     let deadline = Instant::now() + CALL_DEADLINE;
     running.call(FindRegion::Awaited { region_id, epoch: None }).await?;

@@ -70,7 +70,6 @@ pub(crate) fn sample(state: &State, running: &Running) {
 /// Returns the stats of this store.
 pub(crate) fn vitals(state: &State, running: &Running, request: VitalsRequest) -> Vitals {
     let store::StoreCondition { unfitness, delays, missing_witnesses, .. } = running.store.condition();
-    let names_witnesses = running.store.cluster_version().has(types::Feature::LinkReports);
     let reasons = Reason::ALL.into_iter().filter(|reason| unfitness.has(*reason));
     let certificate = state.credentials.tls().map(|tls| {
         let own = tls.certificate();
@@ -84,11 +83,7 @@ pub(crate) fn vitals(state: &State, running: &Running, request: VitalsRequest) -
     let sizes = if request.has_sizes { estimates(running) } else { Vec::new() };
     let (oldest_lock_ts, oldest_lock_age) = state.oldest_lock.lock().unwrap_or_default();
     let clock_leads = leads_of(running.store.clock_leads());
-    let connections = running
-        .store
-        .cluster_version()
-        .has(types::Feature::ConnectionReports)
-        .then(|| state.connections.report());
+    let connections = Some(state.connections.report());
     let sampler = state.sampler.lock();
     Vitals {
         store_id: running.ident.store_id.0,
@@ -96,11 +91,7 @@ pub(crate) fn vitals(state: &State, running: &Running, request: VitalsRequest) -
         history: if request.has_history { sampler.history.clone().into() } else { Vec::new() },
         regions: sampler.busiest(if request.has_all_regions { usize::MAX } else { BUSIEST_COUNT }),
         unfit_reasons: reasons.map(|reason| reason.name().to_owned()).collect(),
-        missing_witness_store_ids: missing_witnesses
-            .iter()
-            .filter(|_| names_witnesses)
-            .map(|id| id.0)
-            .collect(),
+        missing_witness_store_ids: missing_witnesses.iter().map(|id| id.0).collect(),
         lane_delays: delays.into_iter().map(delay_of).collect(),
         reserve_bytes: running.store.reserve_bytes() + running.store.disk_use().state.working_bytes,
         region_split_bytes: running.store.region_split_bytes(),
@@ -151,9 +142,11 @@ fn delay_of(delay: store::LaneDelay) -> proto::admin::LaneDelay {
 }
 
 fn commit_indexes(store: &store::Store) -> BTreeMap<u64, u64> {
-    let peers =
-        if store.cluster_version().has(types::Feature::Healing) { store.regions() } else { Vec::new() };
-    peers.iter().map(|peer| (peer.id.0, if peer.is_quarantined { 0 } else { peer.commit_index.0 })).collect()
+    store
+        .regions()
+        .iter()
+        .map(|peer| (peer.id.0, if peer.is_quarantined { 0 } else { peer.commit_index.0 }))
+        .collect()
 }
 
 /// Returns the sizes of the regions that this store leads. Only a leader corrects its estimate by counting.
@@ -196,12 +189,9 @@ fn disk_use_of(disk: store::DiskUse) -> DiskUse {
 }
 
 fn leads_of(leads: store::ClockLeads) -> proto::admin::ClockLeads {
-    let (forgotten_millis, forgotten_region) = leads.forgotten.unwrap_or_default();
     proto::admin::ClockLeads {
         timestamp_millis: leads.timestamp_ms,
         region_clock_millis: leads.region_clock_ms,
         region_count: leads.region_count,
-        forgotten_millis,
-        forgotten_region_id: forgotten_region.0,
     }
 }

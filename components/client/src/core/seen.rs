@@ -4,7 +4,7 @@
 //! latest token of every key, and a read names it to the peer that it asks. [`Token::includes`] orders them, also across
 //! splits and merges.
 //!
-//! An answer may lack a usable token: an older store names none, and a write may have been applied after a split. The
+//! An answer may lack a usable token: TiKV names none, and a write may have been applied after a split. The
 //! session then knows no name for what it has seen of these keys. Only the leader can answer their next read, because
 //! its answers include everything.
 

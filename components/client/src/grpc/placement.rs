@@ -319,7 +319,7 @@ impl Placement {
             let request = request.clone();
             async move {
                 match AdminClient::new(channel).record_deletion(request).await {
-                    // TiKV has no such trail, nor has a store that awaits its upgrade.
+                    // TiKV has no such trail.
                     Err(status) if status.code() == Code::Unimplemented => {
                         Ok(tonic::Response::new(RecordDeletionResponse {}))
                     }

@@ -15,7 +15,7 @@ use tokio::{
     time::{sleep, timeout},
 };
 use tonic::{Request, Response, Status};
-use types::{Command, CutStep, Feature, KeyRange, PinRead, RegionId, feed::Feed, txn::Timestamp};
+use types::{Command, CutStep, KeyRange, PinRead, RegionId, feed::Feed, txn::Timestamp};
 
 use super::status_of;
 use crate::{
@@ -38,14 +38,6 @@ impl Backup {
         }
         let store = store.clone();
         Ok(Response::new(blocking(move || store.cut(step, request.pin_id)).await?.into()))
-    }
-
-    fn with_owners(&self) -> Result<&Running, Status> {
-        let running = self.0.started()?;
-        let has_owners = running.store.cluster_version().has(Feature::RestoreOwners);
-        has_owners
-            .then_some(running)
-            .ok_or_else(|| Status::unavailable("this store does not yet know of cluster version 3"))
     }
 
     async fn audited_step(&self, step: CutStep, request: Request<CutRequest>) -> Reported {
@@ -89,7 +81,7 @@ impl backup_server::Backup for Backup {
     }
 
     async fn get_restores(&self, _: Request<wire::GetRestores>) -> Reply<wire::Restores> {
-        let restores = self.with_owners()?.call(GetRestores {}).await.map_err(status_of)?;
+        let restores = self.0.started()?.call(GetRestores {}).await.map_err(status_of)?;
         Ok(Response::new((*restores).into()))
     }
 
@@ -103,7 +95,7 @@ impl backup_server::Backup for Backup {
     async fn fence(&self, request: Request<FenceRequest>) -> Reply<FenceReport> {
         let (FenceRequest { cluster_id, range, least_owner, closed }, _) =
             audited(request, |call| format!("owner {}", call.least_owner));
-        let running = self.with_owners()?;
+        let running = self.0.started()?;
         if cluster_id != running.ident.cluster_id.0 {
             let refusal = types::OtherCluster { meant: cluster_id, own: running.ident.cluster_id.0 };
             return Err(Status::failed_precondition(refusal.to_string()));

@@ -149,14 +149,6 @@ impl Admin {
         id.ok_or_else(|| Status::unavailable("the change is made, but its id is not known: ask again"))
     }
 
-    /// Reads the time of a pin. This store checks the cluster version, because an older placement leader would ignore the pin.
-    fn pin_time(&self, time: Option<wire::PinTime>) -> Result<PinTime, Status> {
-        let time = PinTime::from_wire(time, "the request", "pin")
-            .map_err(|error| Status::invalid_argument(error.to_string()))?;
-        time.check(self.running()?.store.cluster_version()).map_err(Status::failed_precondition)?;
-        Ok(time)
-    }
-
     /// Asks placement to begin a change of a region.
     async fn change_region(
         &self,
@@ -169,7 +161,7 @@ impl Admin {
         let change = ChangeRequest {
             epoch: terms.epoch.map(Epoch::from),
             change_id: terms.change_id,
-            pin: self.pin_time(terms.pin)?,
+            pin: pin_time(terms.pin)?,
             author: caller.name().to_owned(),
             deadline: (terms.deadline_millis > 0).then(|| Duration::from_millis(terms.deadline_millis)),
             ..ChangeRequest::new(RegionId(region_id), change)
@@ -360,7 +352,7 @@ impl admin_server::Admin for Admin {
         request: Request<admin::SplitRegionRequest>,
     ) -> Reply<admin::SplitRegionResponse> {
         let (request, caller) = audited(request, |call| format!("region {}", call.region_id));
-        let (key_mode, pin) = (self.running()?.key_mode, self.pin_time(request.pin)?);
+        let (key_mode, pin) = (self.running()?.key_mode, pin_time(request.pin)?);
         let at = match (request.split_keys, request.is_at_middle, request.part_count) {
             (keys, false, None) => {
                 SplitAt::Keys(keys.into_iter().map(|key| key_mode.stored_bound(key)).collect())
@@ -405,10 +397,6 @@ impl admin_server::Admin for Admin {
 
     async fn pin_regions(&self, request: Request<wire::PinRegions>) -> Reply<wire::PinRegionsResponse> {
         let (request, caller) = audited(request, pins_target);
-        // An older placement leader would not answer.
-        PinTime::UntilReleased
-            .check(self.running()?.store.cluster_version())
-            .map_err(Status::failed_precondition)?;
         let call =
             PinRegions::try_from(request).map_err(|error| Status::invalid_argument(error.to_string()))?;
         self.call(PinRegions { author: caller.name().to_owned(), ..call }).await?;
@@ -622,4 +610,9 @@ impl admin_server::Admin for Admin {
             stores: stores.into_iter().map(Into::into).collect(),
         }))
     }
+}
+
+fn pin_time(time: Option<wire::PinTime>) -> Result<PinTime, Status> {
+    PinTime::from_wire(time, "the request", "pin")
+        .map_err(|error| Status::invalid_argument(error.to_string()))
 }

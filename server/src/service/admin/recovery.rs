@@ -15,7 +15,7 @@ use proto::admin::{self, recovery_client::RecoveryClient, recovery_server};
 use tokio::{task::spawn_blocking, time::timeout};
 use tonic::{Request, Response, Status, transport::Channel};
 use types::{
-    ClusterSettings, Feature, PlacementSurvey, RecoveryOrder, RecoveryPlan, RegionId, StoreId, StoreSurvey,
+    ClusterSettings, PlacementSurvey, RecoveryOrder, RecoveryPlan, RegionId, StoreId, StoreSurvey,
     feed::FeedsChange,
 };
 
@@ -171,8 +171,7 @@ impl recovery_server::Recovery for Recovery {
         let (store, book) = (running.store.clone(), self.0.book.records());
         let survey = spawn_blocking(move || store.survey(book)).await.map_err(unavailable)?;
         let mut survey = survey.map_err(unavailable)?;
-        let known = self.0.access.settings.borrow().clone();
-        survey.settings = known.cluster_version.has(Feature::RecoveredSettings).then(|| Box::new(known));
+        survey.settings = Some(Box::new(self.0.access.settings.borrow().clone()));
         if survey.peers.iter().any(|peer| peer.region_id == RegionId::PLACEMENT && peer.is_serving) {
             // A leader that has just lost its majority does not answer, and the rest of the survey must still arrive.
             let answers = timeout(FORWARD_TIMEOUT / 2, survey_placement(running)).await;

@@ -7,10 +7,7 @@ use placement::MoveSafePoints;
 use proto::pdpb;
 use tokio::time::timeout;
 use tonic::Status;
-use types::{
-    Feature,
-    txn::{SafePoints, Timestamp},
-};
+use types::txn::{SafePoints, Timestamp};
 
 use super::{convert::header, status_of};
 use crate::{
@@ -37,11 +34,11 @@ pub(super) async fn change(
     caller: &Caller,
     request: MoveSafePoints,
 ) -> Result<SafePoints, Status> {
-    if !running.store.cluster_version().has(Feature::Transactions) || running.key_mode.txn_range().is_none() {
+    if running.key_mode.txn_range().is_none() {
         return match request == MoveSafePoints::default() {
             true => Ok(SafePoints::default()),
             false => Err(Status::failed_precondition(
-                "safe points need a cluster with transactions, at cluster version 2: see `sheaf status`",
+                "safe points need a cluster with transactions: see `sheaf status`",
             )),
         };
     }

@@ -15,9 +15,6 @@ pub(crate) enum ClientKind {
     /// PyPI's `tikv-client` 0.0.4, which is built on an early client-rust. It is guarded like any other, and its scans
     /// take a region error for an answer without pairs (docs/reference/protocol.md).
     EarlyRust,
-    /// A stream with tonic's default headers, as the crate `client` of formats 1 and 2 opens. It is guarded like any other,
-    /// and only a refused read has the form after which that crate asks for fewer pairs.
-    MaybeSheaf,
     /// The crate `client`. It knows `undetermined_result`, and ends a transaction at its primary first.
     Sheaf,
 }
@@ -25,10 +22,9 @@ pub(crate) enum ClientKind {
 impl ClientKind {
     /// Returns the kind of client that makes a call with a single request.
     pub(crate) fn of(metadata: &MetadataMap) -> ClientKind {
-        // The crate `client` of format 3 sends only the second header.
         if metadata.contains_key(proto::OWN_CLIENT) || metadata.contains_key(proto::WANTS_PROGRESS) {
             ClientKind::Sheaf
-        } else if plain_tonic_version(metadata).is_some_and(|version| version.starts_with("0.10.")) {
+        } else if is_early_rust(metadata) {
             ClientKind::EarlyRust
         } else {
             ClientKind::Stock
@@ -38,20 +34,7 @@ impl ClientKind {
     /// Returns the kind of client that opens `BatchCommands`.
     pub(crate) fn of_stream(metadata: &MetadataMap) -> ClientKind {
         let kind = ClientKind::of(metadata);
-        if kind != ClientKind::Stock {
-            kind
-        } else if agent(metadata).contains("grpc-go/") {
-            ClientKind::Go
-        } else if plain_tonic_version(metadata).is_some() {
-            ClientKind::MaybeSheaf
-        } else {
-            ClientKind::Stock
-        }
-    }
-
-    /// Returns whether the client asks for fewer pairs after a region error with a message alone.
-    pub(crate) fn shortens_reads(self) -> bool {
-        matches!(self, ClientKind::Sheaf | ClientKind::MaybeSheaf)
+        if kind == ClientKind::Stock && agent(metadata).contains("grpc-go/") { ClientKind::Go } else { kind }
     }
 }
 
@@ -59,7 +42,7 @@ fn agent(metadata: &MetadataMap) -> &str {
     metadata.get("user-agent").and_then(|agent| agent.to_str().ok()).unwrap_or_default()
 }
 
-/// Returns the version of tonic if the call has its default headers. client-rust 0.4.0 does not: it accepts gzip.
-fn plain_tonic_version(metadata: &MetadataMap) -> Option<&str> {
-    agent(metadata).strip_prefix("tonic/").filter(|_| !metadata.contains_key("grpc-accept-encoding"))
+/// Returns whether a call has the default headers of tonic 0.10. client-rust 0.4.0 does not: it accepts gzip.
+fn is_early_rust(metadata: &MetadataMap) -> bool {
+    agent(metadata).starts_with("tonic/0.10.") && !metadata.contains_key("grpc-accept-encoding")
 }

@@ -29,8 +29,6 @@ pub(crate) struct Gate {
     pub(crate) timeout: Option<Duration>,
     /// True if the client's connection has only a few requests pending.
     pub(crate) is_light: bool,
-    /// True for the crate `client` from format 4 on. Earlier releases would drop the text of a [`Refusal::Final`].
-    pub(crate) shows_final: bool,
 }
 
 impl Gate {
@@ -59,7 +57,7 @@ impl Gate {
     ) -> Result<(RequestContext, Query), Refusal> {
         // Asking for fewer pairs helps against none of these refusals.
         self.check_read(context, query).map_err(|refusal| match refusal {
-            Refusal::Text(text) if self.shows_final => Refusal::Final(text),
+            Refusal::Text(text) if self.client == ClientKind::Sheaf => Refusal::Final(text),
             Refusal::Region(_) | Refusal::Text(_) | Refusal::Final(_) => refusal,
         })
     }
@@ -114,10 +112,10 @@ impl Gate {
         }
     }
 
-    /// Gives a refusal the form that the client acts on.
+    /// Gives a refusal the form that the client acts on. Only the crate `client` asks for fewer pairs after a text.
     pub(crate) fn refusal(self, refusal: Refusal) -> Refusal {
         match refusal {
-            Refusal::Text(text) if !self.client.shortens_reads() => Refusal::Final(text),
+            Refusal::Text(text) if self.client != ClientKind::Sheaf => Refusal::Final(text),
             Refusal::Region(_) | Refusal::Text(_) | Refusal::Final(_) => refusal,
         }
     }
@@ -231,7 +229,6 @@ mod tests {
         let gate = Gate {
             cluster_id: ClusterId(7),
             key_mode,
-            shows_final: false,
             client: ClientKind::Stock,
             timeout: Some(Duration::from_millis(50)),
             is_light: false,

@@ -80,7 +80,7 @@ fn is_guarded(client: ClientKind, command: &TxnCommand) -> bool {
     match client {
         ClientKind::Sheaf => false,
         ClientKind::Go if matches!(command, TxnCommand::CheckStatus(_)) => false,
-        ClientKind::Stock | ClientKind::Go | ClientKind::EarlyRust | ClientKind::MaybeSheaf => {
+        ClientKind::Stock | ClientKind::Go | ClientKind::EarlyRust => {
             rolls_back_locks || needs_guard(command)
         }
     }

@@ -66,8 +66,7 @@ impl Tikv {
         }
         let (cluster_id, key_mode, client) =
             (running.ident.cluster_id, running.key_mode, ClientKind::of(metadata));
-        let shows_final = metadata.contains_key(proto::OWN_CLIENT);
-        Ok((running, Gate { cluster_id, key_mode, client, shows_final, timeout: None, is_light: false }))
+        Ok((running, Gate { cluster_id, key_mode, client, timeout: None, is_light: false }))
     }
 
     /// Begins a call with a single request, which counts as pending until the last result is dropped.

@@ -7,7 +7,6 @@ use parking_lot::Mutex;
 use prost::Message;
 use proto::admin::HistoryResponse;
 use tokio::{task::spawn_blocking, time::sleep};
-use types::ClusterVersion;
 
 use super::{History, STEPS_MILLIS};
 use crate::data_dir::DataDir;
@@ -30,9 +29,6 @@ pub(crate) async fn keep(history: Arc<Mutex<History>>, data_dir: Arc<DataDir>) {
 }
 
 pub(crate) async fn save(history: &Mutex<History>, data_dir: &DataDir) {
-    if data_dir.format() == ClusterVersion::OLDEST_STORED {
-        return;
-    }
     let (bytes, path) = (encode(&history.lock()), data_dir.history());
     let draft = path.with_extension("draft");
     let saved = spawn_blocking(move || {

@@ -58,8 +58,6 @@ pub trait OwnStore {
         false
     }
 
-    fn has_transactions(&self) -> bool;
-
     /// Returns the first locks of a range that lie in regions which the store leads, and the rest of the range.
     fn find_locks(
         &self,
@@ -104,7 +102,7 @@ pub async fn run(store: &impl OwnStore, range: KeyRange) {
     let locks = async {
         let mut ends = Ends { tasks: FuturesUnordered::new(), transactions: BTreeSet::new() };
         loop {
-            ends.work_beside(pause(store)).await;
+            ends.work_beside(store.sleep(INTERVAL)).await;
             look(store, range.clone(), &mut ends, |start_ts, locks, now| end(store, start_ts, locks, now))
                 .await
                 .unwrap_or_else(|failure| store.on_failure(&failure));
@@ -112,19 +110,11 @@ pub async fn run(store: &impl OwnStore, range: KeyRange) {
     };
     let safe_points = async {
         loop {
-            pause(store).await;
+            store.sleep(INTERVAL).await;
             advance(store, range.clone()).await.unwrap_or_else(|failure| store.on_failure(&failure));
         }
     };
     select(Box::pin(locks), Box::pin(safe_points)).await;
-}
-
-/// Pauses, also for as long as the cluster's version has no transactions.
-async fn pause(store: &impl OwnStore) {
-    store.sleep(INTERVAL).await;
-    while !store.has_transactions() {
-        store.sleep(INTERVAL).await;
-    }
 }
 
 /// Begins the end of each lock that has expired, and the push of each that holds watches back.
@@ -277,9 +267,6 @@ mod tests {
         async fn sleep(&self, _: Duration) {}
         fn wall(&self) -> WallTime {
             NOW
-        }
-        fn has_transactions(&self) -> bool {
-            true
         }
         async fn find_locks(&self, _: KeyRange) -> Result<(Vec<Lock>, Option<KeyRange>), Failure> {
             Ok(((1..=200).map(|ts| Lock { start_ts: Timestamp(ts), ..Lock::default() }).collect(), None))
