@@ -148,7 +148,7 @@ fields! {
     u64 => u64: |same| same, Ok;
     i64 => i64: |same| same, Ok;
     Unfitness => u32: Unfitness::bits, |bits| Ok(Unfitness::from_bits(bits));
-    ClusterVersion => u32: |version| version.0, |wire| Ok(ClusterVersion::of_field(wire));
+    ClusterVersion => u32: |version| version.0, |wire| Ok(ClusterVersion(wire).max(ClusterVersion::OLDEST_STORED));
     String => String: |same| same, Ok;
     Bytes => Bytes: |same| same, Ok;
     Duration => u64: millis, |wire| Ok(Duration::from_millis(wire));

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use proto::{Message, convert, placement as wire};
-use types::{Epoch, Goal, Region, RegionId, StoreId, StoreRecord, WallTime};
+use types::{ClusterVersion, Epoch, Goal, Region, RegionId, StoreId, StoreRecord, WallTime};
 
 use super::{Error, Field, Result, unknown};
 use crate::core::{
@@ -74,6 +74,13 @@ impl Row {
                 Row::Verified(id, decode(value, |row: wire::VerifiedRow| row.try_into())?)
             }
         })
+    }
+
+    /// Returns whether this is the row of the settings, with a lower cluster version than [`Row::decode`] reads from it.
+    pub(crate) fn awaits_migration(key: &Bytes, value: &Bytes) -> bool {
+        RowKey::decode(key) == Some(RowKey::Settings)
+            && wire::SettingsRow::decode(value.clone())
+                .is_ok_and(|row| ClusterVersion(row.cluster_version) < ClusterVersion::OLDEST_RUNNING)
     }
 }
 

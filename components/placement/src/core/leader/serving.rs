@@ -124,6 +124,7 @@ impl Serving {
             if let Row::Region(_, Some(region)) = row { regions.push(region) } else { rows.push(row) }
         }
         let is_bootstrapped = rows.iter().any(|row| matches!(row, Row::Settings(_)));
+        let awaits_migration = pairs.iter().any(|(key, value)| Row::awaits_migration(key, value));
         if !is_bootstrapped {
             let is_first = |region: &&Region| region.id == RegionId::FIRST && region.range == KeyRange::ALL;
             let first = local_regions.iter().find(is_first).ok_or(LoadError::NothingToBeginWith)?;
@@ -169,6 +170,9 @@ impl Serving {
             serving.bootstrap(&identity.record, local_regions);
         } else if recovery_count > 0 {
             serving.recover_settings(known);
+        }
+        if awaits_migration {
+            serving.migrate_settings();
         }
         Ok(serving)
     }

@@ -49,6 +49,16 @@ impl Serving {
         (self.cluster.settings, self.in_flight) = (settings, Some(txn));
     }
 
+    /// Drafts the activation of the version that the stores have migrated to, in a row that still names a lower one. It includes
+    /// recovered settings, so it may take the place of their draft.
+    pub(super) fn migrate_settings(&mut self) {
+        let version = self.cluster.settings.cluster_version;
+        tracing::info!(version = version.0, "placement migrates its settings to cluster version {version}");
+        let mut txn = Transaction { next_id: self.ids.next_row, ..Transaction::default() };
+        txn.add(Row::Settings(self.cluster.settings_at(version)));
+        self.in_flight = Some(txn);
+    }
+
     /// Proposes the next transaction, if none is under way and there is something to write.
     pub(super) fn propose(&mut self, tag: Tag) {
         if self.in_flight.is_none() && self.is_bootstrapped {

@@ -5,10 +5,12 @@
 //! 2. Each store raises the format of its directory to the target, and reports that. No older binary opens it any more.
 //! 3. When the rows of all stores have the format, the placement leader commits the version as the active one.
 //!
-//! Only the formats count in the last step. A store that has reported its support may come back with an older binary, and such
-//! a binary may lead placement, drop the target, and register others of its kind.
+//! Only the formats count in the last step. A store that has reported its support may come back with an older binary.
+//!
+//! The step to [`ClusterVersion::OLDEST_RUNNING`] needs none of this, because each store migrates its directory before it runs.
+//! The first placement leader that finds a lower number in the settings only commits the activation.
 
-use types::{ClusterSettings, StoreRecord};
+use types::{ClusterSettings, ClusterVersion, StoreRecord};
 
 use super::Cluster;
 use crate::core::{
@@ -40,16 +42,19 @@ impl Cluster {
             && !txn.changes_stores()
             && self.registry.members().all(|row| row.data_format >= target)
         {
-            let mut settings = ClusterSettings { cluster_version: target, ..self.next_settings() };
-            settings
-                .changed
-                .insert(ClusterSettings::VERSION_CHANGE.to_owned(), (String::new(), self.now.wall));
-            txn.add(Row::Settings(settings));
+            txn.add(Row::Settings(self.settings_at(target)));
         }
     }
 
+    /// Returns the settings with which a version becomes active. No region is overdue for the scrub from before that time.
+    pub(crate) fn settings_at(&self, cluster_version: ClusterVersion) -> ClusterSettings {
+        let mut settings = ClusterSettings { cluster_version, ..self.next_settings() };
+        settings.changed.insert(ClusterSettings::VERSION_CHANGE.to_owned(), (String::new(), self.now.wall));
+        settings
+    }
+
     /// Refuses a new store whose binary does not know the formats of the cluster. The formats of the stores count too: they
-    /// outlast a target that was dropped, and a version that a recovery has lost.
+    /// outlast a target or a version that a recovery has lost.
     pub(crate) fn check_binary(&self, record: &StoreRecord) -> Result<()> {
         let formats = self.registry.members().map(|row| row.data_format);
         let needed = [self.settings.cluster_version, formats.fold(self.settings.target_version, Ord::max)];

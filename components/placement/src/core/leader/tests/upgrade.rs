@@ -48,6 +48,12 @@ impl Cluster {
         (self.settings().cluster_version, self.settings().target_version)
     }
 
+    /// Returns whether the group has exactly the bytes of a row.
+    fn has(&self, row: &Row) -> bool {
+        let (key, value) = row.encode();
+        self.group.rows.get(&key) == value.as_ref()
+    }
+
     fn write(&mut self, row: &Row) {
         let (key, value) = row.encode();
         self.group.rows.insert(key, value.unwrap());
@@ -156,6 +162,60 @@ fn a_target_that_a_recovery_loses_only_ends_the_attempt() {
 fn a_binary_that_has_dropped_the_active_version_does_not_join() {
     let mut request = applicant(NEW);
     request.record.cluster_version_min = NEW;
+    assert!(
+        refusal(Cluster::restarted().call(request)).contains(&format!("the cluster needs version {OLD}"))
+    );
+}
+
+#[test]
+fn rows_of_old_versions_are_migrated_once_and_the_next_upgrade_follows() {
+    // Format 1 may lack the numbers. Rows with a target are of an upgrade that has stopped midway.
+    for numbers in [[0, 0, 0], [1, 2, 1], [2, 0, 2], [3, 0, 3], [3, 4, 3], [3, 4, 4]] {
+        let [cluster_version, target_version, format] = numbers.map(ClusterVersion);
+        let mut cluster = Cluster::restarted();
+        cluster.run("silent d; wait 5s").unwrap();
+        let (mut settings, last) = (cluster.settings(), cluster.store_id("d"));
+        cluster.write(&Row::Settings(ClusterSettings {
+            cluster_version,
+            target_version,
+            ..settings.clone()
+        }));
+        for id in Vec::from_iter(cluster.stores.keys().copied()) {
+            let mut record = cluster.status(id).record;
+            record.cluster_version_min = format.min(ClusterVersion::OLDEST_STORED);
+            (record.cluster_version_max, record.data_format) = (format, format);
+            cluster.write(&Row::Store(record));
+        }
+
+        cluster.run("new-leader").unwrap();
+        settings.revision += 1;
+        settings
+            .changed
+            .insert(ClusterSettings::VERSION_CHANGE.to_owned(), (String::new(), cluster.bench.now.wall));
+        let migrated = Row::Settings(settings);
+        assert!(cluster.has(&migrated), "{numbers:?}: the row is as after finalizing");
+        cluster.run("pass 11s; new-leader; pass 11s").unwrap();
+        assert!(cluster.has(&migrated), "{numbers:?}: it is written once");
+
+        let unmigrated = format.max(ClusterVersion::OLDEST_STORED);
+        assert_eq!(cluster.status(last).record.data_format, unmigrated, "the store has not started yet");
+        assert!(refusal(cluster.finalize()).contains(&format!("store {last} is unresponsive")));
+        cluster.run("silent none").unwrap();
+        assert_eq!(cluster.status(last).record.data_format, OLD);
+        cluster.finalize().unwrap();
+        cluster.raise_format("a b c d");
+        assert_eq!(cluster.versions(), (NEW, NEW));
+    }
+}
+
+#[test]
+fn a_binary_below_the_oldest_running_version_does_not_join() {
+    let mut old = applicant(ClusterVersion(OLD.0 - 1)).record;
+    (old.id, old.cluster_version_min) = (StoreId(9), ClusterVersion::OLDEST_STORED);
+    // The numbers in a store's record must outlast its encoding.
+    let (key, value) = Row::Store(old).encode();
+    let Ok(Row::Store(record)) = Row::decode(&key, &value.unwrap()) else { panic!("no row") };
+    let request = RegisterStore { record: StoreRecord { id: StoreId(0), ..record } };
     assert!(
         refusal(Cluster::restarted().call(request)).contains(&format!("the cluster needs version {OLD}"))
     );
