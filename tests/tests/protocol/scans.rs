@@ -124,15 +124,13 @@ async fn a_region_of_the_default_size_fits_into_one_answer() -> Result<()> {
 }
 
 /// Our own client asks for fewer pairs after a message alone. Stock clients would repeat the same request.
-/// Its early releases are known only by a stream with the default headers of tonic.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_permanent_refusal_has_the_error_after_which_stock_clients_stop() -> Result<()> {
     let cluster = alone(Options::default()).await?;
     let context = context_of(&cluster, "a").await?;
     let too_long = scan_from(context.as_ref(), "", 65_537);
     let other_family = kv::RawScanRequest { cf: "lock".into(), ..scan_from(context.as_ref(), "", 9) };
-    for (channel, is_stock) in [(channel_of(&cluster, JAVA).await?, true), (cluster.channel(0).await?, false)]
-    {
+    for channel in [channel_of(&cluster, JAVA).await?, cluster.channel(0).await?] {
         let mut store = TikvClient::new(channel);
         for (scan, words) in [(&too_long, "65536"), (&other_family, "column family")] {
             let requests = vec![batch_request::Request {
@@ -142,12 +140,10 @@ async fn a_permanent_refusal_has_the_error_after_which_stock_clients_stop() -> R
             let answers = store.batch_commands(stream::iter([batch])).await?.into_inner().message().await?;
             let reply = answers.and_then(|mut answers| answers.responses.pop()?.cmd);
             let Some(Reply::RawScan(in_batch)) = reply else { panic!("{reply:?}") };
-            for (answer, is_final) in
-                [(store.raw_scan(scan.clone()).await?.into_inner(), true), (in_batch, is_stock)]
-            {
+            for answer in [store.raw_scan(scan.clone()).await?.into_inner(), in_batch] {
                 let error = answer.region_error.context("a refusal")?;
                 assert!(error.message.contains(words), "{error:?}");
-                assert_eq!(error.raft_entry_too_large.is_some(), is_final);
+                assert!(error.raft_entry_too_large.is_some());
             }
         }
     }
