@@ -18,9 +18,9 @@ use types::Instant;
 
 use crate::{ActorId, Clock, Runnable, Scheduler};
 
-/// A round on a sender's thread that takes longer has probably waited for the disk, while the sender's sockets waited too ...
+/// A round on a sender's thread that takes longer has probably waited for the disk, while the sender's sockets waited too.
 const LENT_ROUND_MAX: Duration = Duration::from_millis(10);
-/// ... so the actor then keeps to its own thread for this time.
+/// The time for which an actor keeps to its own thread after a lent round has taken too long.
 const LENDING_PAUSE: Duration = Duration::from_secs(1);
 
 thread_local! {

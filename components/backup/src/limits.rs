@@ -47,11 +47,11 @@ pub(crate) const RENEW_INTERVAL: Duration = Duration::from_secs(60);
 /// The regions or chunks in progress at a time. Each holds a chunk in memory.
 pub(crate) const CONCURRENCY: usize = 4;
 
-/// The least bytes of a chunk, unless its region ends ...
+/// The least bytes of a chunk, unless its region ends.
 pub(crate) const CHUNK_BYTES_MIN: usize = 512 << 10;
-/// ... the mean number of further bytes. Smaller chunks make a change cheaper, and the manifest longer ...
+/// The mean bytes of a chunk beyond the least ones. Smaller chunks make a change cheaper, and the manifest longer.
 pub(crate) const CHUNK_BYTES_SPREAD: u64 = 1_536 << 10;
-/// ... and the bytes at which it ends in any case.
+/// The bytes at which a chunk ends in any case.
 pub(crate) const CHUNK_BYTES_FULL: usize = 8 << 20;
 /// The most bytes of a chunk: a full one and the largest pair.
 pub(crate) const CHUNK_BYTES_MAX: u64 = 16 << 20;

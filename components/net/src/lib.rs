@@ -67,9 +67,9 @@ pub struct Limits {
     pub connect_timeout: Duration,
     /// Bytes on the way, of one stream and of all of them, before the receiver has taken them.
     pub window_bytes: u32,
-    /// The connection is probed after this time without a frame ...
+    /// The connection is probed after this time without a frame.
     pub ping_interval: Duration,
-    /// ... and is broken if no byte arrives for this time after that.
+    /// The connection is broken if no byte arrives for this time after a probe.
     pub ping_timeout: Duration,
 }
 

@@ -56,9 +56,9 @@ impl<T: Ranged> RangeMap<T> {
         range: &KeyRange,
     ) -> impl DoubleEndedIterator<Item = &'a Arc<T>> + use<'a, T> {
         let start_key: &[u8] = &range.start_key;
-        // Of the values that begin at or before the range, only the last can reach into it ...
+        // Of the values that begin at or before the range, only the last can reach into it.
         let first = self.find(start_key).filter(|_| !range.is_empty());
-        // ... and every other one begins inside.
+        // Every other value that overlaps the range begins inside it.
         let bounds =
             (Excluded(start_key), if range.is_empty() { Included(start_key) } else { range.end().bound() });
         first.into_iter().chain(self.by_key.range::<[u8], _>(bounds).map(|ByKey(value)| value))

@@ -28,8 +28,8 @@ pub(crate) const HOLD_INTERVAL: Duration = Duration::from_secs(1);
 /// The regions in one `Recall`, whose request must stay below 128 KiB.
 pub(crate) const RECALLED_REGIONS_MAX: usize = 1_024;
 
-/// The least pause between two rounds ...
+/// The least pause between two rounds.
 pub(crate) const ROUND_PAUSE: Duration = Duration::from_millis(2);
-/// ... and the pause for each change of the last round, up to a limit. Under load, rounds are then few and large.
+/// The pause between two rounds for each change of the last one, up to a limit. Under load, rounds are then few and large.
 pub(crate) const CHANGE_PAUSE: Duration = Duration::from_micros(500);
 pub(crate) const ROUND_PAUSE_MAX: Duration = Duration::from_millis(100);

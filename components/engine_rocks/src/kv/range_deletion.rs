@@ -11,9 +11,9 @@ use engine::{KvBatch, KvOp, KvSnapshot};
 
 use super::{layers::Ending, snapshot::Snapshot, spans::Span};
 
-/// The most pairs that are deleted key by key ...
+/// The most pairs that are deleted key by key.
 const PAIRS_MAX: usize = 256;
-/// ... and their most bytes, for the write reads those that lie in table files.
+/// The most bytes that are deleted key by key, because the write reads the pairs that lie in table files.
 const BYTES_MAX: usize = 256 << 10;
 
 /// Returns a batch with the same effect on `before`, and with few and narrow ranges. All writes wait for its scans, so

@@ -448,10 +448,10 @@ pub const LOAD_MARGIN_PERCENT: u64 = 10;
 /// The time for which a store is overloaded before anything moves. Stores measure at different moments.
 pub const OVERLOAD_TIME: Duration = Duration::from_secs(5);
 
-/// The time for which a load has lasted before a replica moves for it ...
+/// The time for which a load has lasted before a replica moves for it.
 pub(crate) const LOAD_MOVE_TIME: Duration = Duration::from_secs(60);
 
-/// ... and the bytes of the region that add a second. A snapshot is usually many times as fast.
+/// The bytes of a region that add a second to [`LOAD_MOVE_TIME`]. A snapshot is usually many times as fast.
 pub(crate) const LOAD_MOVE_BYTES_PER_SECOND: u64 = 4 << 20;
 
 /// The time for which the stores' bytes differ before replicas move for that. An estimate counts overwrites as growth until its

@@ -20,17 +20,18 @@ use crate::{
     rocks::Db,
 };
 
-/// The dead share from which a piece is compacted. So each dead byte costs at most three that are rewritten ...
+/// The dead share from which a piece is compacted. So each dead byte costs at most three that are rewritten.
 const DEAD_SHARE: f64 = 0.25;
-/// ... or fifteen, on a full disk or an idle store.
+/// The dead share from which a piece is compacted on a full disk or an idle store. Each dead byte then costs at most 15
+/// rewritten ones.
 const DEAD_SHARE_URGENT: f64 = 0.0625;
 /// The least dead bytes that are worth a flush or a pass.
 const DEAD_BYTES_MIN: f64 = 1_048_576.0;
 /// While RocksDB's compactions are off, the top levels may take this share of the free space. Their merge needs room for all of it.
 const TOP_SHARE_MAX: f64 = 1.0 / 3.0;
-/// The least time between two full passes, and the bytes of tables that add a second to it ...
+/// The least time between two full passes, and the bytes of tables that add a second to it.
 const FULL_PASS_PACE: (Duration, u64) = (Duration::from_secs(60), 128 << 10);
-/// ... and those on a full disk.
+/// The least time between two full passes on a full disk, and the bytes of tables that add a second to it.
 const FULL_PASS_PACE_URGENT: (Duration, u64) = (Duration::from_secs(5), 16 << 20);
 
 /// The pieces that a pass compacts, beside those whose estimates are worth it.

@@ -28,9 +28,9 @@ pub(crate) struct Tso {
     bound_ms: u64,
     /// The last timestamp that was given, or counts as given.
     last: Timestamp,
-    /// The number of milliseconds that were begun early ...
+    /// The number of milliseconds that were begun early, as of `counted_at`.
     early_ms: u64,
-    /// ... at this time. Each millisecond that has passed since makes up for one.
+    /// Each millisecond that has passed since this time makes up for an early one.
     counted_at: Instant,
     /// The instant and the physical part from which the pace counts.
     origin: (Instant, u64),
