@@ -15,6 +15,7 @@
 
 use std::{
     io,
+    ops::ControlFlow,
     sync::{
         Arc, Weak,
         atomic::{AtomicU64, Ordering},
@@ -31,8 +32,7 @@ use super::{
     BUFFERS_PER_MEMTABLE, Database,
     buffer::{Buffer, Written},
     empty::{EmptyRanges, Probe},
-    layers::{Buffered, OwnedSnapshot, Purpose},
-    range_deletion,
+    layers::{Buffered, Ending, OwnedSnapshot, Purpose},
     reclaim::DeadBytes,
     snapshot::Snapshot,
     spans::Span,
@@ -112,8 +112,7 @@ impl Intake {
         self.health.check()?;
         self.empty.lock().before_write(batch);
         if deletes_range(batch) {
-            let narrowed =
-                range_deletion::narrow(batch, &Snapshot { purpose: Purpose::Sizes, ..self.snapshot() });
+            let narrowed = narrow(batch, &Snapshot { purpose: Purpose::Sizes, ..self.snapshot() });
             self.insert(&narrowed, &mut writer)?;
             self.empty.lock().after_write(batch);
         } else {
@@ -330,4 +329,58 @@ fn rows_of(batch: &KvBatch, deletes_range: bool) -> WriteBatch {
         }
     }
     rows
+}
+
+/// The most pairs that are deleted key by key.
+const NARROWED_PAIRS_MAX: usize = 256;
+/// The most bytes that are deleted key by key, because the write reads the pairs that lie in table files.
+const NARROWED_BYTES_MAX: usize = 256 << 10;
+
+/// Returns a batch with the same effect on `before`, and with few and narrow ranges.
+///
+/// RocksDB sorts all range tombstones of its memtable anew after each one, and makes the next read of any key wait for that. So a
+/// range with few pairs is deleted key by key, and a tombstone begins at its first pair: those of a job that always deletes from
+/// the same key on would else overlap, and cost their number squared.
+///
+/// The caller holds the write lock from the snapshot to the write. All writes wait for the scans, so `before` should read no blob
+/// files.
+fn narrow(batch: &KvBatch, before: &Snapshot) -> KvBatch {
+    let (mut narrowed, mut put_keys) = (KvBatch::new(), Vec::new());
+    for op in batch.ops() {
+        match op {
+            KvOp::Put { key, value } => {
+                narrowed.put(&[key], &[value]);
+                put_keys.push(key);
+            }
+            KvOp::Delete { key } => narrowed.delete(&[key]),
+            KvOp::DeleteRange { start_key, end_key } => {
+                let span = Span::new(start_key, end_key);
+                put_keys.extract_if(.., |key| span.contains(key)).for_each(|key| narrowed.delete(&[key]));
+                delete_stored(span, before, &mut narrowed);
+            }
+        }
+    }
+    narrowed
+}
+
+fn delete_stored(span: Span, before: &Snapshot, batch: &mut KvBatch) {
+    let (mut keys, mut size_bytes, mut is_large) = (Vec::new(), 0, false);
+    // The first value that the scan leaves out stands for the others.
+    let mut blob_bytes = None;
+    let read_size =
+        |key: &[u8]| before.get(key).map_or(NARROWED_BYTES_MAX, |value| value.unwrap_or_default().len());
+    let ending = before.scan_or_report(&mut span.clone(), false, true, &mut |key, value| {
+        keys.push(key.to_vec());
+        let value_bytes =
+            if value.is_empty() { *blob_bytes.get_or_insert_with(|| read_size(key)) } else { value.len() };
+        size_bytes += key.len() + value_bytes;
+        is_large = keys.len() > NARROWED_PAIRS_MAX || size_bytes > NARROWED_BYTES_MAX;
+        if is_large { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+    });
+    // A tombstone also deletes pairs that cannot be read.
+    if is_large || !matches!(ending, Ok(Ending::Done)) {
+        batch.delete_range(&[keys.first().unwrap_or(&span.start)], &[&span.end]);
+    } else {
+        keys.iter().for_each(|key| batch.delete(&[key]));
+    }
 }

@@ -10,7 +10,6 @@ mod buffer;
 mod empty;
 mod intake;
 mod layers;
-mod range_deletion;
 mod reclaim;
 mod snapshot;
 mod spans;
