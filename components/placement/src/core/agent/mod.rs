@@ -15,7 +15,6 @@
 //! the network.
 
 mod finder;
-mod orders;
 mod pending;
 mod reports;
 mod routes;
@@ -28,8 +27,8 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use actor::Now;
 use types::{
-    ClusterSettings, ClusterVersion, DamagedPeer, DigestCommand, Instant, LeaderReport, PeerId, PeerIdentity,
-    Region, RegionId, Split, StoreId, StoreLoad, StoreRecord, Term, WallTime,
+    ClusterSettings, ClusterVersion, DamagedPeer, Digest, DigestCommand, Instant, LeaderReport, PeerId,
+    PeerIdentity, Region, RegionId, Split, StoreId, StoreLoad, StoreRecord, Term, WallTime,
 };
 
 use self::{
@@ -44,14 +43,15 @@ use self::{
 pub(crate) use self::{split_state::SplitKeysAnswer, traffic::Requests};
 use super::{
     api::{
-        ClusterStatus, Error, may_lead,
+        ClusterStatus, Error, SplitRequest, may_lead,
         protocol::{
-            Arrival, Caller, Message, OrphanPeer, RegionGoal, ReportAnswer, Request, Response, StoreReport,
+            Arrival, Caller, Message, Order, OrphanPeer, RegionGoal, ReportAnswer, Request, Response,
+            StoreReport,
         },
         request::RelayedChange,
     },
     codec::hash_book,
-    limits::{ORPHAN_INTERVAL, REPORT_REGIONS_MAX},
+    limits::{CACHE_ROUTES_MAX, ORPHAN_INTERVAL, REPORT_REGIONS_MAX},
     state::{directory::first_page, identity::Identity, ids::IdBlock},
 };
 
@@ -431,6 +431,37 @@ impl Agent {
         if target > self.record.data_format && self.record.supports(target) {
             self.effects.push(Effect::RaiseFormat(target));
         }
+    }
+
+    /// Follows an order of the placement leader that is no operation.
+    fn obey(&mut self, now: Now, order: Order) {
+        match order {
+            Order::Split(region_id, epoch, key) => {
+                self.on_split_wanted(
+                    now,
+                    SplitRequest { epoch: Some(epoch), ..SplitRequest::new(region_id, vec![key]) },
+                );
+            }
+            Order::Digest(region_id, command) => {
+                let Some((term, _)) = self.reports.tenure_of(region_id) else { return };
+                if self.last_digests.len() >= CACHE_ROUTES_MAX {
+                    self.last_digests.clear();
+                }
+                // A command that this leadership has proposed is in the log.
+                if self.last_digests.insert(region_id, (term, command.began)) != Some((term, command.began)) {
+                    self.effects.push(Effect::Digest(region_id, command));
+                }
+            }
+            Order::Dispute(region_id) => self.effects.push(Effect::Dispute(region_id)),
+            Order::Quarantine(region_id, peer_id) => {
+                self.effects.push(Effect::Quarantine(region_id, peer_id))
+            }
+        }
+    }
+
+    /// Takes the digest of a peer on this store.
+    pub(crate) fn on_digest(&mut self, digest: Digest) {
+        self.reports.add_digest(digest);
     }
 
     /// Takes the new format of this store's directory, and reports it at once.

@@ -6,7 +6,6 @@
 //! script in `testdata`.
 
 mod balance;
-mod damage;
 mod exchange;
 mod leaders;
 mod load;

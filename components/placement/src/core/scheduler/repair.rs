@@ -16,7 +16,7 @@ use std::{cmp::Reverse, collections::BTreeMap, fmt, time::Duration};
 
 use types::{Goal, Objection, PeerId, PeerIdentity, PeerRole, Pin, Region, RegionId, StoreId};
 
-use super::{Change, ClusterView, Eligibility, Plan, damage, tie_break};
+use super::{Change, ClusterView, Eligibility, Plan, tie_break};
 
 const PLACEMENT_VOTERS_MIN: usize = 3;
 const PLACEMENT_VOTERS_MAX: usize = 5;
@@ -100,7 +100,7 @@ fn goal_or_note(
 ) -> Option<Change> {
     let goal = if region.configuration().is_joint() {
         Ok(None)
-    } else if let Some(change) = damage::heal(region, troubled, view) {
+    } else if let Some(change) = heal(region, troubled, view) {
         Ok(Some(change))
     } else {
         goal_for(region, troubled, pins, view)
@@ -334,4 +334,37 @@ impl fmt::Display for Stuck {
         let Stuck { region_count, region_id, obstacle } = self;
         write!(f, "{region_count} regions keep a replica there; region {region_id}: {obstacle}")
     }
+}
+
+/// Returns the next step of a region with a peer in quarantine that may go.
+///
+/// Beside a majority that counts, the peer is removed. Then the region gets a new voter, which may be on the same store. Without
+/// that majority the region needs the votes of its damaged peers. So a new voter comes first if a store is left for it, and they
+/// go one at a time.
+fn heal(region: &Region, troubled: [&[PeerId]; 2], view: &ClusterView<'_>) -> Option<Change> {
+    let copies = view.copies(region, troubled);
+    let removable = region.peers.iter().filter(|peer| view.damaged.get(&peer.id) == Some(&true));
+    let leaving =
+        removable.min_by_key(|peer| ((copies.facts)(peer).is_heard, (copies.facts)(peer).is_current))?;
+    let (mut voters, candidates) = (voters_of(region), candidates(region, view));
+    let is_needed = voters.contains(&leaving.store_id) && !copies.can_spare(|id| id == leaving.store_id);
+    let goal = if is_needed && !candidates.is_empty() {
+        if voters.len() >= view.voter_count {
+            voters.retain(|id| *id != leaving.store_id);
+        }
+        voters.push(next_voter(&voters, voters.len() + 1, &candidates, view)?);
+        Goal::on_stores(region, &voters, &view.staying_learners(region, &voters))
+    } else {
+        Goal::Peers(region.peers.iter().filter(|peer| *peer != leaving).copied().collect())
+    };
+    copies.check_change(goal.peers()).ok()?;
+    let sound = match copies.count() {
+        1 => "one replica is".to_owned(),
+        count => format!("{count} replicas are"),
+    };
+    Some(Change::new(
+        region,
+        goal,
+        format!("its replica on store {} is corrupt, and {sound} healthy", leaving.store_id),
+    ))
 }

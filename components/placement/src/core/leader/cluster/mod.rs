@@ -10,7 +10,6 @@ mod damage;
 pub(super) mod goals;
 mod load;
 mod merges;
-mod moves;
 mod progress;
 mod region_size;
 pub(super) mod reported;

@@ -5,17 +5,17 @@
 //! every store has reported or has had the time to.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     time::Duration,
 };
 
 use actor::Now;
 use types::{
-    Epoch, Incarnation, Instant, LeaderReport, PeerId, PeerIdentity, Pin, Region, RegionId, RegionRoute,
-    RegionSize, StoreId, StoreLoad, StoreRecord, StoreStatus, Term, WallTime,
+    Epoch, Incarnation, Instant, LeaderReport, PeerId, PeerIdentity, PeerRole, Pin, Region, RegionId,
+    RegionRoute, RegionSize, StoreId, StoreLoad, StoreRecord, StoreStatus, Term, WallTime,
 };
 
-use super::{Cluster, damage::DamageReports, load::Loads, moves::RecentMoves};
+use super::{Cluster, damage::DamageReports, load::Loads};
 use crate::core::{
     api::{
         OperationState, OperationStatus, may_lead,
@@ -23,9 +23,10 @@ use crate::core::{
         stand_in,
     },
     limits::{
-        LEADER_HIDDEN_AFTER, SOFT_STATE_WAIT, STOP_REPEAT, STORE_LIVE_WITHIN, STUCK_LOGGED_AFTER, USE_TIME,
+        LEADER_HIDDEN_AFTER, SOFT_STATE_WAIT, SPACE_BACK_AFTER, SPACE_TAKEN_AFTER, STOP_REPEAT,
+        STORE_LIVE_WITHIN, STUCK_LOGGED_AFTER, USE_TIME,
     },
-    scheduler::RegionSummary,
+    scheduler::{RegionSummary, StoreSummary},
     state::links::LinkReports,
 };
 
@@ -370,5 +371,45 @@ impl Cluster {
         let is_live = |peer: &PeerIdentity| self.is_live(peer.store_id);
         let live_voter = || region.peers.iter().copied().find(|peer| may_lead(*peer) && is_live(peer));
         self.find_hidden_leader(region).or_else(|| last.filter(is_live)).or_else(live_voter).or(last)
+    }
+}
+
+/// The time until which each peer counts, its store, and its bytes. The times ascend.
+type Peers = VecDeque<(Instant, StoreId, u64)>;
+
+/// The replicas that have just moved.
+///
+/// A store reports its free space late, and gets the space of a removed replica back only after a compaction. By the
+/// reports alone, the scheduler would overfill one store and keep emptying another. So each arrival and departure counts
+/// for a fixed time, beside the reports.
+#[derive(Debug, Default)]
+pub(crate) struct RecentMoves {
+    arrived: Peers,
+    left: Peers,
+}
+
+impl RecentMoves {
+    /// Notes a change of a region's peers.
+    pub(crate) fn note(&mut self, now: Instant, old: &Region, new: &Region, size_bytes: u64) {
+        let arrived =
+            new.peers.iter().filter(|peer| peer.role == PeerRole::Voter && !old.peers.contains(peer));
+        self.arrived.extend(arrived.map(|peer| (now + SPACE_TAKEN_AFTER, peer.store_id, size_bytes)));
+        let left = old.peers.iter().filter(|peer| new.find_peer(peer.id).is_none());
+        self.left.extend(left.map(|peer| (now + SPACE_BACK_AFTER, peer.store_id, size_bytes)));
+    }
+
+    pub(crate) fn expire(&mut self, now: Instant) {
+        for peers in [&mut self.arrived, &mut self.left] {
+            while peers.pop_front_if(|(until, ..)| *until <= now).is_some() {}
+        }
+    }
+
+    pub(crate) fn count(&self, stores: &mut BTreeMap<StoreId, StoreSummary>) {
+        for (_, id, size_bytes) in &self.arrived {
+            stores.entry(*id).and_modify(|store| store.disk.count_arrival(*size_bytes));
+        }
+        for (_, id, size_bytes) in &self.left {
+            stores.entry(*id).and_modify(|store| store.disk.count_departure(*size_bytes));
+        }
     }
 }
