@@ -6,7 +6,7 @@ use std::{cell::Cell, cmp::Ordering};
 
 use bytes::Bytes;
 use futures::future::try_join_all;
-use types::{KeyRange, OpenRestore, Pair, StoredPair, WallTime};
+use types::{KeyRange, OpenRestore, Pair, RestoreStage, StoredPair, WallTime};
 
 use crate::{
     Error, Objects, Progress, Reader, Repository, Restore, Result, Stores, Target,
@@ -52,6 +52,7 @@ impl<'a, O: Objects, C: Stores + Target> Transfer<'a, O, C> {
             open.range.is_tiled_by(spans.iter().map(|(span, _)| span)),
             "a restore writes and compares its whole range, and no other key"
         );
+        assert_eq!(open.stage, RestoreStage::Writing, "R3: no command writes where clients may be back");
         Transfer { restore, open, progress, spans, reader, restored: Cell::default() }
     }
 

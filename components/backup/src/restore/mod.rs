@@ -226,6 +226,9 @@ impl<O: Objects, C: Stores + Target> Restore<'_, O, C> {
             return self.finish().await.map(|()| Restored::default());
         }
         assert!(self.roll.is_none(), "a backup is rolled before it is restored");
+        if facts.going.key_count > 0 {
+            assert!(facts.is_verified, "R1: the chunks were read before a key is deleted");
+        }
         let was_empty = !self.is_resumed() && facts.going.key_count == 0;
         if was_empty {
             // Nobody has agreed to the loss of a key that has come since.
@@ -299,10 +302,18 @@ pub async fn abandon(cluster: &(impl Stores + Target), seen: &Restores) -> Resul
 /// Becomes the last owner of the open restore, lets clients in, and removes the record. Returns the record after that.
 async fn end(cluster: &(impl Stores + Target), seen: &Restores, stage: RestoreStage) -> Result<Restores> {
     let open = seen.open.clone().expect("the caller has seen an open restore");
-    let stage = if cluster.closes_ranges() { stage } else { open.stage };
+    let closes_ranges = cluster.closes_ranges();
+    let stage = if closes_ranges { stage } else { open.stage };
     let open = OpenRestore { owner: cluster.draw_owner().await?, stage, ..open };
     let own = take_over(cluster, seen, &open).await?;
     let ended = async {
+        if closes_ranges {
+            assert_ne!(
+                open.stage,
+                RestoreStage::Writing,
+                "R3: clients return only after the stage of writing"
+            );
+        }
         fence::reopen(cluster, &open).await?;
         cluster.record(&own, None).await
     };

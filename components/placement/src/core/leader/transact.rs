@@ -121,6 +121,13 @@ impl Serving {
                 assert!(new.safe_points.gc >= old.safe_points.gc, "T24: `gc` never falls");
                 assert!(new.revision >= old.revision, "no change of the settings undoes another");
                 assert!(new.cluster_version >= old.cluster_version, "the cluster version never falls");
+                if new.cluster_version > old.cluster_version {
+                    let has_format = |row: &StoreRecord| row.data_format >= new.cluster_version;
+                    assert!(
+                        self.cluster.registry.members().all(has_format),
+                        "V4: every store has the format"
+                    );
+                }
                 assert_eq!(new.key_mode, old.key_mode, "stored keys keep their form");
             }
             Row::NextId(next_id) if self.is_bootstrapped => {
