@@ -104,11 +104,11 @@ impl<O: Objects> Repository<O> {
             self.put_json(id, CUT, &cut).await?;
             match upload.copy(&cut).await {
                 Ok(ranges) => break (cut, ranges),
-                Err(Error::PinLost { .. }) if lost_count < CUTS_LOST_MAX => lost_count += 1,
+                Err(Error::SnapshotLost { .. }) if lost_count < CUTS_LOST_MAX => lost_count += 1,
                 Err(error) => return Err(error),
             }
-            cut.unpin(stores).await;
-            // A command that finishes the same backup drops the pins.
+            cut.discard(stores).await;
+            // A command that finishes the same backup drops the snapshots.
             if let Some(created) = upload.finished_by_other(is_resumed).await? {
                 return Ok(created);
             }
@@ -125,14 +125,14 @@ impl<O: Objects> Repository<O> {
         let timestamp = (ts > 0).then(|| ts.to_string());
         let manifest =
             Manifest { id, origin, guarantee, taken_at_millis, held_millis, timestamp, changes, ranges };
-        match self.finish(&manifest, stores.draw_pin_id()).await {
+        match self.finish(&manifest, stores.draw_id()).await {
             Err(error @ Error::Overtaken(_)) => {
-                cut.unpin(stores).await;
+                cut.discard(stores).await;
                 return upload.finished_by_other(is_resumed).await?.ok_or(error);
             }
             finished => finished?,
         }
-        cut.unpin(stores).await;
+        cut.discard(stores).await;
         if let Ok(cluster_id) = options.origin.cluster_id.parse() {
             // An abandoned restore knows no repository. The backup is complete without this.
             drop(self.release_claims(cluster_id, revision).await);
@@ -189,7 +189,7 @@ impl<O: Objects> Repository<O> {
         if cut.guarantee == guarantee && cut.renew(stores).await {
             return Ok(Some(cut));
         }
-        cut.unpin(stores).await;
+        cut.discard(stores).await;
         Ok(None)
     }
 
@@ -263,7 +263,7 @@ impl<'a, O: Objects, S: Stores> Upload<'a, O, S> {
         }))
     }
 
-    /// Copies the pieces of a cut that have changed, and renews its pins meanwhile.
+    /// Copies the pieces of a cut that have changed, and renews its snapshots meanwhile.
     async fn copy(&self, cut: &Cut) -> Result<Vec<Range>> {
         let find = |piece: &Piece| {
             self.ranges.borrow().get(&piece.state).filter(|it| it.keys == piece.range).cloned()

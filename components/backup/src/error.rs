@@ -23,9 +23,9 @@ pub enum Error {
         /// The stores that have missed the last attempt.
         silent: Vec<StoreId>,
     },
-    /// No store has the pinned state of a region any more.
+    /// No store has the snapshot of a region any more.
     #[error("no store can read region {region_id} as it was at the cut")]
-    PinLost {
+    SnapshotLost {
         region_id: RegionId,
         #[source]
         cause: Box<Error>,

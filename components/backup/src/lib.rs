@@ -1,7 +1,7 @@
 //! Backups: a cut through all regions, a repository of chunks, and the way back into a cluster (decision 0046).
 //!
 //! ```text
-//!            cut: hold, pin, confirm          create                    verify, prune
+//!            cut: hold, snapshot, confirm     create                    verify, prune
 //!  Stores ─────────────────────────▶ pages ──────────▶ Repository ◀───────────────────
 //!     ▲                                                  │ Objects
 //!     └────────────── Target ◀────── restore ◀───────────┘

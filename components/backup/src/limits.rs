@@ -8,7 +8,7 @@ pub(crate) const CUT_ATTEMPTS_MAX: u32 = 10;
 /// The pause after the first invalid cut. It grows by as much with each further one, so all of them outlast an election.
 pub(crate) const CUT_PAUSE: Duration = Duration::from_millis(200);
 
-/// The longest wait for the writes under way at one site. The rest of a store's hold is for the pin and its confirmation.
+/// The longest wait for the writes under way at one site. The rest of a store's hold is for the snapshot and its confirmation.
 pub(crate) const DRAIN_MAX: Duration = Duration::from_millis(130);
 
 /// The time by which that wait and the hold grow with each attempt. Stores may be far from each other, although near the command.
@@ -21,9 +21,9 @@ pub(crate) const ROUND_TRIP_MAX: Duration = Duration::from_millis(300);
 /// The interval at which the stores are asked for their writes under way.
 pub(crate) const DRAIN_POLL: Duration = Duration::from_millis(2);
 
-/// The longest wait for a pin in the first attempt. It is short, so that one slow store does not outlast the others' holds,
+/// The longest wait for a snapshot in the first attempt. It is short, so that one slow store does not outlast the others' holds,
 /// and grows by as much with each attempt.
-pub(crate) const PIN_TIMEOUT: Duration = Duration::from_millis(50);
+pub(crate) const SNAPSHOT_TIMEOUT: Duration = Duration::from_millis(50);
 
 /// The time that peers get to apply their logs in the first attempt at a cut without a hold. It grows likewise.
 pub(crate) const APPLY_WAIT: Duration = Duration::from_millis(30);
@@ -34,14 +34,14 @@ pub(crate) const STEP_TIMEOUT: Duration = Duration::from_secs(2);
 /// The longest silence in a step or a page that a store reads from its disk.
 pub(crate) const READ_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// The passes over a region's stores before its pin counts as lost, and the pause between two of them.
+/// The passes over a region's stores before its snapshot counts as lost, and the pause between two of them.
 pub(crate) const READ_PASSES: u32 = 3;
 pub(crate) const READ_PAUSE: Duration = Duration::from_millis(300);
 
 /// The cuts that one backup or one read may lose. A rolling restart costs a few.
 pub(crate) const CUTS_LOST_MAX: u32 = 10;
 
-/// The interval at which pins are renewed: a tenth of their lease.
+/// The interval at which snapshots are renewed: a tenth of their lease.
 pub(crate) const RENEW_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The regions or chunks in progress at a time. Each holds a chunk in memory.

@@ -11,9 +11,9 @@ use std::{
 
 use bytes::Bytes;
 use types::{
-    CutReport, CutStep, Epoch, Index, Instant, KeyRange, LogEnd, LogPosition, OpenRestore, Page, Pair,
-    PeerId, PeerIdentity, PeerRole, PinRead, PinnedPeer, Region, RegionId, RegionRoute, Restores, StoreId,
-    StoredPair, WallTime, txn::Timestamp,
+    BackupPeer, BackupRead, CutReport, CutStep, Epoch, Index, Instant, KeyRange, LogEnd, LogPosition,
+    OpenRestore, Page, Pair, PeerId, PeerIdentity, PeerRole, Region, RegionId, RegionRoute, Restores,
+    StoreId, StoredPair, WallTime, txn::Timestamp,
 };
 
 use crate::{Error, Objects, Result, Stores, Target};
@@ -32,7 +32,7 @@ pub struct MemObjects(pub Rc<RefCell<BTreeMap<String, Bytes>>>);
 #[derive(Default)]
 pub struct MemCluster {
     pub pairs: RefCell<Pairs>,
-    pub pins: RefCell<BTreeMap<u64, (Index, Pairs)>>,
+    pub snapshots: RefCell<BTreeMap<u64, (Index, Pairs)>>,
     /// The time of both clocks. Only a sleep that ends moves it.
     pub now: Cell<Instant>,
     pub restores: RefCell<Restores>,
@@ -43,7 +43,7 @@ pub struct MemCluster {
     /// True while the fence keeps clients out.
     pub is_closed: Cell<bool>,
     applied: Cell<Index>,
-    last_pin_id: Cell<u64>,
+    last_id: Cell<u64>,
 }
 
 /// Lets the caller poll other futures first.
@@ -126,15 +126,15 @@ impl Stores for MemCluster {
         ready(Ok(Timestamp::at(self.wall())))
     }
 
-    async fn step(&self, _: StoreId, step: CutStep, pin_id: u64) -> Result<CutReport> {
+    async fn step(&self, _: StoreId, step: CutStep, cut_id: u64) -> Result<CutReport> {
         yield_once().await;
-        let (mut pins, last_index) = (self.pins.borrow_mut(), self.applied.get());
+        let (mut snapshots, last_index) = (self.snapshots.borrow_mut(), self.applied.get());
         match step {
-            CutStep::Pin => drop(pins.insert(pin_id, (last_index, self.pairs.borrow().clone()))),
-            CutStep::Unpin => drop(pins.remove(&pin_id)),
+            CutStep::Snapshot => drop(snapshots.insert(cut_id, (last_index, self.pairs.borrow().clone()))),
+            CutStep::Discard => drop(snapshots.remove(&cut_id)),
             CutStep::Look | CutStep::Hold(_) | CutStep::Confirm | CutStep::Release => {}
         }
-        let peer = pins.get(&pin_id).map(|(index, _)| PinnedPeer {
+        let peer = snapshots.get(&cut_id).map(|(index, _)| BackupPeer {
             region: Region {
                 id: RegionId::FIRST,
                 range: KeyRange::ALL,
@@ -148,15 +148,15 @@ impl Stores for MemCluster {
         Ok(CutReport {
             wall: self.wall(),
             lagging_count: 0,
-            has_pin: peer.is_some(),
+            has_snapshot: peer.is_some(),
             log_ends: vec![LogEnd { region_id: RegionId::FIRST, peer_id: ONLY_PEER.id, last_index }],
             peers: peer.into_iter().collect(),
         })
     }
 
-    async fn read(&self, _: StoreId, read: PinRead) -> Result<Page> {
+    async fn read(&self, _: StoreId, read: BackupRead) -> Result<Page> {
         yield_once().await;
-        let page = self.pins.borrow().get(&read.pin_id).map(|(_, pairs)| {
+        let page = self.snapshots.borrow().get(&read.cut_id).map(|(_, pairs)| {
             let from = pairs.range(read.range.start_key.clone()..).map(|(_, pair)| pair.clone());
             let mut rest = from.take_while(|pair| read.range.contains_key(&pair.key));
             Page {
@@ -164,7 +164,7 @@ impl Stores for MemCluster {
                 next_key: rest.next().map(|pair| pair.key),
             }
         });
-        page.ok_or_else(|| Error::port("there is no such pin"))
+        page.ok_or_else(|| Error::port("there is no such snapshot"))
     }
 
     fn now(&self) -> Instant {
@@ -177,16 +177,16 @@ impl Stores for MemCluster {
         self.now.update(|now| now.max(end));
     }
 
-    fn draw_pin_id(&self) -> u64 {
-        self.last_pin_id.update(|id| id + 1);
-        self.last_pin_id.get()
+    fn draw_id(&self) -> u64 {
+        self.last_id.update(|id| id + 1);
+        self.last_id.get()
     }
 }
 
 impl Target for MemCluster {
     async fn draw_owner(&self) -> Result<u64> {
         yield_once().await;
-        Ok(self.draw_pin_id())
+        Ok(self.draw_id())
     }
 
     async fn record(&self, seen: &Restores, open: Option<OpenRestore>) -> Result<Restores> {

@@ -7,7 +7,8 @@ use std::{
 
 use bytes::Bytes;
 use types::{
-    CutReport, CutStep, Instant, KeyRange, OpenRestore, Page, Pair, PinRead, RegionRoute, Restores, StoreId,
+    BackupRead, CutReport, CutStep, Instant, KeyRange, OpenRestore, Page, Pair, RegionRoute, Restores,
+    StoreId,
     feed::{Change, Position},
     txn::Timestamp,
 };
@@ -67,9 +68,9 @@ pub trait Stores {
     /// Returns a new timestamp of the cluster.
     fn timestamp(&self) -> impl Future<Output = Result<Timestamp>>;
 
-    fn step(&self, store_id: StoreId, step: CutStep, pin_id: u64) -> impl Future<Output = Result<CutReport>>;
+    fn step(&self, store_id: StoreId, step: CutStep, cut_id: u64) -> impl Future<Output = Result<CutReport>>;
 
-    fn read(&self, store_id: StoreId, read: PinRead) -> impl Future<Output = Result<Page>>;
+    fn read(&self, store_id: StoreId, read: BackupRead) -> impl Future<Output = Result<Page>>;
 
     fn now(&self) -> Instant;
 
@@ -80,8 +81,8 @@ pub trait Stores {
         self.sleep(time)
     }
 
-    /// Returns a number that no other command has, for a pin or a claim.
-    fn draw_pin_id(&self) -> u64;
+    /// Returns a number that no other command has, for a cut or a claim.
+    fn draw_id(&self) -> u64;
 }
 
 /// The feed of all keys that a continuous backup saves.

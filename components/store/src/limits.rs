@@ -633,11 +633,13 @@ pub(crate) const EXPIRY_CLOCK_WINDOW: Duration = Duration::from_secs(3_600);
 /// The interval at which a store warns while compactions slow its writes.
 pub(crate) const SLOWING_WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
-/// The time after which a store drops a pin that nobody has used. An interrupted backup that is repeated within it keeps its cut.
-pub(crate) const PIN_LEASE: Duration = Duration::from_secs(10 * 60);
+/// The time after which a store drops a backup snapshot that nobody has used. An interrupted backup that is repeated within it
+/// keeps its cut.
+pub(crate) const BACKUP_SNAPSHOT_LEASE: Duration = Duration::from_secs(10 * 60);
 
-/// The most pins of a store: a backup and an export, and what interrupted ones have left. Each keeps two write buffers in memory.
-pub(crate) const PINS_MAX: usize = 4;
+/// The most backup snapshots of a store: a backup and an export, and what interrupted ones have left. Each keeps two write
+/// buffers in memory.
+pub(crate) const BACKUP_SNAPSHOTS_MAX: usize = 4;
 
 /// The longest wait of a request for a lock. Its client then checks whether the holder still lives, and asks again.
 pub(crate) const LOCK_WAIT_MAX: Duration = Duration::from_secs(1);

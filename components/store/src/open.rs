@@ -178,7 +178,7 @@ fn share(
         version: Arc::new(version),
         reclaiming: Arc::default(),
         hold: Arc::default(),
-        pins: Arc::default(),
+        backup_snapshots: Arc::default(),
         txns: Arc::default(),
         journals: Arc::default(),
         last_record: AtomicU64::new(last_record),

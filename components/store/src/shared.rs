@@ -16,7 +16,7 @@ use types::Instant;
 use crate::{
     background::Background,
     config::Config,
-    cut::{Hold, Pins},
+    cut::{BackupSnapshots, Hold},
     damage::Damage,
     directory::RegionDirectory,
     disk::{reclaim::Reclaiming, version::ActiveVersion},
@@ -57,7 +57,7 @@ pub(crate) struct Shared {
     pub(crate) version: Arc<ActiveVersion>,
     pub(crate) reclaiming: Arc<Reclaiming>,
     pub(crate) hold: Arc<Hold>,
-    pub(crate) pins: Arc<Pins>,
+    pub(crate) backup_snapshots: Arc<BackupSnapshots>,
     pub(crate) txns: Arc<Txns>,
     pub(crate) journals: Arc<Journals>,
     pub(crate) background: Arc<Background>,

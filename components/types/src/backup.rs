@@ -9,17 +9,17 @@ use crate::{Index, KeyRange, LogPosition, Pair, PeerId, Region, RegionId, WallTi
 /// A store's part in a cut.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CutStep {
-    /// Counts the peers that lag, and renews the pin.
+    /// Counts the peers that lag, and renews the snapshot.
     Look,
     /// Stops the proposals of writes until `Release`, and at most for this time, which the store keeps within its bounds.
     Hold(Duration),
-    /// Takes an engine snapshot, the pin.
-    Pin,
+    /// Takes the backup snapshot.
+    Snapshot,
     /// Reports the ends of the logs.
     Confirm,
-    /// Ends the hold, and lists the peers in the pin.
+    /// Ends the hold, and lists the peers in the snapshot.
     Release,
-    Unpin,
+    Discard,
 }
 
 /// A store's answer to a step.
@@ -28,11 +28,11 @@ pub struct CutReport {
     pub wall: WallTime,
     /// After `Look`: the peers that have not applied their whole log.
     pub lagging_count: u64,
-    pub has_pin: bool,
+    pub has_snapshot: bool,
     /// After `Confirm`.
     pub log_ends: Vec<LogEnd>,
     /// After `Release`.
-    pub peers: Vec<PinnedPeer>,
+    pub peers: Vec<BackupPeer>,
 }
 
 /// The end of a peer's log. The peer has acknowledged no later entry that is committed.
@@ -43,9 +43,9 @@ pub struct LogEnd {
     pub last_index: Index,
 }
 
-/// The state of a peer in a pin.
+/// The state of a peer in a backup snapshot.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct PinnedPeer {
+pub struct BackupPeer {
     pub region: Region,
     pub applied: LogPosition,
     /// True if a merge has frozen the region.
@@ -54,10 +54,10 @@ pub struct PinnedPeer {
     pub size_bytes: u64,
 }
 
-/// A request for the first pairs of a range, which lies in one pinned region.
+/// A request for the first pairs of a range, which lies in one region of a backup snapshot.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct PinRead {
-    pub pin_id: u64,
+pub struct BackupRead {
+    pub cut_id: u64,
     pub region_id: RegionId,
     pub range: KeyRange,
     /// The timestamp at which the keys of transactions are read. Zero: they are left out.

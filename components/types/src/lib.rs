@@ -45,8 +45,8 @@ mod version;
 pub use access::{AccessRole, Rights};
 pub use backoff::Backoff;
 pub use backup::{
-    CutReport, CutStep, LastBackup, LogEnd, OpenRestore, Page, PinRead, PinnedPeer, RestoreStage, Restores,
-    StoredPair,
+    BackupPeer, BackupRead, CutReport, CutStep, LastBackup, LogEnd, OpenRestore, Page, RestoreStage,
+    Restores, StoredPair,
 };
 pub use balancing::{Balance, Balancing};
 pub use chain::Chain;

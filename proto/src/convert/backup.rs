@@ -1,7 +1,8 @@
 //! The steps of a cut, and placement's records of backups and restores.
 
 use types::{
-    CutReport, LastBackup, LogEnd, OpenRestore, Page, PinRead, PinnedPeer, RestoreStage, Restores, StoredPair,
+    BackupPeer, BackupRead, CutReport, LastBackup, LogEnd, OpenRestore, Page, RestoreStage, Restores,
+    StoredPair,
 };
 
 use super::Result;
@@ -12,10 +13,10 @@ enums! {
 }
 
 messages! {
-    CutReport => admin::CutReport { wall as wall_millis, lagging_count, has_pin, log_ends, peers }
+    CutReport => admin::CutReport { wall as wall_millis, lagging_count, has_snapshot as has_pin, log_ends, peers }
     LogEnd => admin::LogEnd { region_id, peer_id, last_index }
-    PinnedPeer => admin::PinnedPeer { region, applied, is_frozen, size_bytes }
-    PinRead => admin::PinRead { pin_id, region_id, range, ts }
+    BackupPeer => admin::PinnedPeer { region, applied, is_frozen, size_bytes }
+    BackupRead => admin::PinRead { cut_id as pin_id, region_id, range, ts }
     Page => admin::Page { pairs, next_key }
     StoredPair => admin::StoredPair { key, value, expires as expires_at_millis }
     LastBackup => placement::LastBackup { id, taken_at as taken_at_millis, corrupt_count }

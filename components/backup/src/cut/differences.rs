@@ -1,4 +1,4 @@
-//! The keys in which the replicas of a disputed region differ. The pins of a cut show the replicas at one log index, so every
+//! The keys in which the replicas of a disputed region differ. The snapshots of a cut show the replicas at one log index, so every
 //! difference between them is corruption.
 //!
 //! # Caveats
@@ -49,14 +49,14 @@ impl Differences {
             if store_ids.iter().all(|id| has(&cut, id) || !cut.stores.contains(id)) {
                 break;
             }
-            cut.unpin(stores).await;
+            cut.discard(stores).await;
             cut = Cut::take(stores, range, Guarantee::OneInstant, &flaws).await?;
         }
         store_ids.retain(|id| has(&cut, id));
         store_ids.sort_unstable();
         let mut differences = Differences { store_ids, ..Differences::default() };
         let compared = differences.compare(stores, &cut).await;
-        cut.unpin(stores).await;
+        cut.discard(stores).await;
         compared.map(|()| differences)
     }
 

@@ -22,13 +22,13 @@ impl Flaws {
         stores.flawed_regions(range).await.map(Flaws)
     }
 
-    /// Removes the pinned peers that must not be read.
-    pub(super) fn drop_corrupt(&self, pinned: &mut Reports) {
-        let heard: Vec<_> = pinned.keys().copied().collect();
+    /// Removes the peers that must not be read.
+    pub(super) fn drop_corrupt(&self, taken: &mut Reports) {
+        let heard: Vec<_> = taken.keys().copied().collect();
         for route in &self.0 {
             let copies = route.copies(|store_id| heard.contains(&store_id));
             for peer in route.region.peers.iter().filter(|peer| !copies.may_read(peer)) {
-                if let Some(report) = pinned.get_mut(&peer.store_id) {
+                if let Some(report) = taken.get_mut(&peer.store_id) {
                     report.peers.retain(|it| it.region.find_peer(peer.id).is_none());
                 }
             }
@@ -55,7 +55,7 @@ pub(crate) fn disputed_region(state: &str) -> Option<u64> {
 #[cfg(test)]
 mod tests {
     use types::{
-        CutReport, Epoch, LogPosition, PeerId, PeerIdentity, PeerRole, PinnedPeer, Region, RegionId,
+        BackupPeer, CutReport, Epoch, LogPosition, PeerId, PeerIdentity, PeerRole, Region, RegionId,
         RegionSize, Soundness, StoreId,
     };
 
@@ -67,7 +67,7 @@ mod tests {
             [1, 2, 3].map(|id| PeerIdentity { id: PeerId(id), store_id: StoreId(id), role: PeerRole::Voter });
         let region =
             Region { id: RegionId::FIRST, range: KeyRange::ALL, epoch: Epoch::FIRST, peers: peers.into() };
-        let peer = PinnedPeer {
+        let peer = BackupPeer {
             region: region.clone(),
             applied: LogPosition::default(),
             is_frozen: false,
@@ -85,9 +85,9 @@ mod tests {
         }]);
         let sources = |answering: &[u64]| {
             let report = || CutReport { peers: vec![peer.clone()], ..CutReport::default() };
-            let mut pinned: Reports = answering.iter().map(|id| (StoreId(*id), report())).collect();
-            flaws.drop_corrupt(&mut pinned);
-            Vec::from_iter(pinned.iter().filter(|(_, it)| !it.peers.is_empty()).map(|(id, _)| id.0))
+            let mut taken: Reports = answering.iter().map(|id| (StoreId(*id), report())).collect();
+            flaws.drop_corrupt(&mut taken);
+            Vec::from_iter(taken.iter().filter(|(_, it)| !it.peers.is_empty()).map(|(id, _)| id.0))
         };
         assert_eq!(sources(&[1, 2, 3]), [3]);
         assert_eq!(sources(&[1, 2]), [1, 2]);

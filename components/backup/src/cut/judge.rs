@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use types::{Index, KeyRange, LogPosition, PeerId, PeerIdentity, PinnedPeer, RegionId, StoreId};
+use types::{BackupPeer, Index, KeyRange, LogPosition, PeerId, PeerIdentity, RegionId, StoreId};
 
 use super::{Piece, Reports};
 
@@ -12,22 +12,22 @@ use super::{Piece, Reports};
 pub(super) struct Gap {
     /// The first of them.
     pub(super) key: Bytes,
-    /// The regions in the range of which no pinned peer is proven.
+    /// The regions in the range of which no peer is proven.
     pub(super) regions: Vec<RegionId>,
 }
 
 /// A state of a region, with the stores that have proven it.
 struct Proven<'a> {
-    peer: &'a PinnedPeer,
+    peer: &'a BackupPeer,
     stores: Vec<u64>,
 }
 
-/// Returns pieces that cover `range`, from the peers of `pinned` that the logs of `confirmed` prove.
-pub(super) fn cover(range: &KeyRange, pinned: &Reports, confirmed: &Reports) -> Result<Vec<Piece>, Gap> {
+/// Returns pieces that cover `range`, from the peers of `taken` that the logs of `confirmed` prove.
+pub(super) fn cover(range: &KeyRange, taken: &Reports, confirmed: &Reports) -> Result<Vec<Piece>, Gap> {
     let ends = confirmed.values().flat_map(|report| &report.log_ends);
     let ends: BTreeMap<_, _> = ends.map(|end| ((end.region_id, end.peer_id), end.last_index)).collect();
     let peers =
-        pinned.iter().flat_map(|(store_id, report)| report.peers.iter().map(move |peer| (*store_id, peer)));
+        taken.iter().flat_map(|(store_id, report)| report.peers.iter().map(move |peer| (*store_id, peer)));
     let (proven, unproven): (Vec<(StoreId, _)>, Vec<_>) = peers
         .filter(|(_, peer)| peer.region.range.overlaps(range))
         .partition(|(_, peer)| is_proven(peer, &ends));
@@ -37,7 +37,7 @@ pub(super) fn cover(range: &KeyRange, pinned: &Reports, confirmed: &Reports) -> 
         states.entry(key).or_insert(Proven { peer, stores: Vec::new() }).stores.push(store_id.0);
     }
     tile(range, states.into_values()).map_err(|key| {
-        let ids = |peers: &[(StoreId, &PinnedPeer)]| peers.iter().map(|(_, peer)| peer.region.id).collect();
+        let ids = |peers: &[(StoreId, &BackupPeer)]| peers.iter().map(|(_, peer)| peer.region.id).collect();
         let (proven, unproven): (BTreeSet<_>, BTreeSet<_>) = (ids(&proven), ids(&unproven));
         Gap { key, regions: unproven.difference(&proven).copied().collect() }
     })
@@ -45,7 +45,7 @@ pub(super) fn cover(range: &KeyRange, pinned: &Reports, confirmed: &Reports) -> 
 
 /// The next entry to be committed needs a majority of the applied configuration, or of the incoming half of a joint one. A
 /// frozen region proves nothing, because its neighbour may have taken writes to its keys.
-fn is_proven(peer: &PinnedPeer, ends: &BTreeMap<(RegionId, PeerId), Index>) -> bool {
+fn is_proven(peer: &BackupPeer, ends: &BTreeMap<(RegionId, PeerId), Index>) -> bool {
     let has_no_more =
         |it: &PeerIdentity| ends.get(&(peer.region.id, it.id)).is_some_and(|end| *end <= peer.applied.index);
     !peer.is_frozen && types::has_majority(&peer.region.peers, has_no_more)
@@ -88,14 +88,14 @@ mod tests {
 
     use super::*;
 
-    /// Returns a pinned peer of a region whose peers 1, 2, … have these roles.
-    fn peer(id: u64, range: KeyRange, applied: u64, roles: &[PeerRole]) -> PinnedPeer {
+    /// Returns a peer of a region whose peers 1, 2, … have these roles.
+    fn peer(id: u64, range: KeyRange, applied: u64, roles: &[PeerRole]) -> BackupPeer {
         let peers = (1..).zip(roles).map(|(id, role)| PeerIdentity {
             id: PeerId(id),
             store_id: StoreId(id),
             role: *role,
         });
-        PinnedPeer {
+        BackupPeer {
             region: Region { id: RegionId(id), range, epoch: Epoch::FIRST, peers: peers.collect() },
             applied: LogPosition { index: Index(applied), ..LogPosition::default() },
             is_frozen: false,
@@ -103,8 +103,8 @@ mod tests {
         }
     }
 
-    /// Judges peers that store 1 has pinned. The logs of all regions end at these indexes, peer by peer.
-    fn judge(peers: &[PinnedPeer], ends: &[Option<u64>]) -> Result<Vec<Piece>, Gap> {
+    /// Judges peers that store 1 has in its snapshot. The logs of all regions end at these indexes, peer by peer.
+    fn judge(peers: &[BackupPeer], ends: &[Option<u64>]) -> Result<Vec<Piece>, Gap> {
         let end = |region_id, id, end: &Option<u64>| {
             Some(LogEnd { region_id, peer_id: PeerId(id), last_index: Index((*end)?) })
         };
@@ -142,7 +142,7 @@ mod tests {
     #[test]
     fn a_frozen_region_leaves_a_gap() {
         let left = peer(2, KeyRange::new("", "m"), 5, &[Voter]);
-        let right = PinnedPeer { is_frozen: true, ..peer(3, KeyRange::new("m", ""), 5, &[Voter]) };
+        let right = BackupPeer { is_frozen: true, ..peer(3, KeyRange::new("m", ""), 5, &[Voter]) };
         assert_eq!(
             judge(&[left, right], &[Some(5)]),
             Err(Gap { key: "m".into(), regions: vec![RegionId(3)] })

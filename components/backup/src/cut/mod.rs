@@ -1,19 +1,19 @@
-//! A cut: one engine snapshot on each store, the *pin*, and the proof that these show all regions at one instant.
+//! A cut: one engine snapshot on each store, the *backup snapshot*, and the proof that these show all regions at one instant.
 //!
 //! | round | each store |
 //! | --- | --- |
 //! | `Hold` | stops proposing writes, for a time that follows the round trips. The command polls until the writes under way are applied |
-//! | `Pin` | takes an engine snapshot |
+//! | `Snapshot` | takes an engine snapshot |
 //! | `Confirm` | reports the end of each peer's log |
-//! | `Release` | proposes again, and lists the peers in its pin |
+//! | `Release` | proposes again, and lists the peers in its snapshot |
 //!
-//! A pinned peer is *proven* if a majority of its voters report a log that ends at or before its applied index. A cut is
+//! A peer in a snapshot is *proven* if a majority of its voters report a log that ends at or before its applied index. A cut is
 //! valid if proven peers cover all keys.
 //!
 //! # Proof
 //!
-//! Take an instant after the last accepted answer to `Pin`, and before the first `Confirm`. Everything in a pin was applied
-//! before it. Everything that was committed before it is in the logs of a majority, and so in a proven peer. This needs no
+//! Take an instant after the last accepted answer to `Snapshot`, and before the first `Confirm`. Everything in a snapshot was
+//! applied before it. Everything that was committed before it is in the logs of a majority, and so in a proven peer. This needs no
 //! clock and no absent store: the hold only makes a valid cut likely. `Release` is a round of its own, because the appends of a
 //! leader that resumes would overtake the `Confirm` to its followers.
 //!
@@ -39,15 +39,15 @@ use std::{
 
 use futures::future::{Either, join_all, select};
 use serde::{Deserialize, Serialize};
-use types::{CutReport, CutStep, KeyRange, Page, PinRead, RegionId, Restores, StoreId, txn::Timestamp};
+use types::{BackupRead, CutReport, CutStep, KeyRange, Page, RegionId, Restores, StoreId, txn::Timestamp};
 
 use self::flaws::Flaws;
 use crate::{
     Error, Result, Stores,
     changes::Link,
     limits::{
-        APPLY_WAIT, CUT_ATTEMPTS_MAX, CUT_PAUSE, DRAIN_GROWTH, DRAIN_MAX, DRAIN_POLL, PIN_TIMEOUT,
-        READ_PASSES, READ_PAUSE, READ_TIMEOUT, ROUND_TRIP_MAX, ROUND_TRIP_NEAR, STEP_TIMEOUT,
+        APPLY_WAIT, CUT_ATTEMPTS_MAX, CUT_PAUSE, DRAIN_GROWTH, DRAIN_MAX, DRAIN_POLL, READ_PASSES,
+        READ_PAUSE, READ_TIMEOUT, ROUND_TRIP_MAX, ROUND_TRIP_NEAR, SNAPSHOT_TIMEOUT, STEP_TIMEOUT,
     },
     repository::encoded,
 };
@@ -65,8 +65,9 @@ pub enum Guarantee {
 /// A valid cut.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Cut {
-    pin_id: u64,
-    /// The stores that may have the pin.
+    #[serde(rename = "pin_id")]
+    cut_id: u64,
+    /// The stores that may have the snapshot.
     stores: Vec<u64>,
     pub(crate) guarantee: Guarantee,
     /// The median of the stores' clocks.
@@ -106,7 +107,7 @@ type Reports = BTreeMap<StoreId, CutReport>;
 struct Rounds<'a, S> {
     stores: &'a S,
     members: Vec<StoreId>,
-    pin_id: u64,
+    cut_id: u64,
 }
 
 impl Cut {
@@ -124,7 +125,7 @@ impl Cut {
             if after.as_ref().is_ok_and(|after| *after == before) {
                 return Ok(cut);
             }
-            cut.unpin(stores).await;
+            cut.discard(stores).await;
             after?;
         }
         Err(Error::RestoreChanged)
@@ -157,29 +158,29 @@ impl Cut {
     ) -> Result<Cut> {
         let all = stores.find().await?;
         let settled = stores.settle(range).await?;
-        let mut rounds = Rounds { stores, members: all.clone(), pin_id: stores.draw_pin_id() };
+        let mut rounds = Rounds { stores, members: all.clone(), cut_id: stores.draw_id() };
         rounds.drop_silent().await?;
         let delay = rounds.measure_delay().await;
         let began = stores.now();
-        let (pinned, confirmed, held) = match guarantee {
+        let (taken, confirmed, held) = match guarantee {
             Guarantee::OneInstant => {
-                // The hold and the writes under way take a round trip each, and so do the pin and its confirmation.
+                // The hold and the writes under way take a round trip each, and so do the snapshot and its confirmation.
                 let slack = 2 * delay + DRAIN_GROWTH * (number - 1);
                 let hold = (CutStep::HOLD_MIN + slack + 2 * delay).min(CutStep::HOLD_MAX);
                 rounds.hold(hold, DRAIN_MAX + slack).await;
-                let pinned = rounds.request(CutStep::Pin, PIN_TIMEOUT * number + delay).await;
+                let taken = rounds.request(CutStep::Snapshot, SNAPSHOT_TIMEOUT * number + delay).await;
                 let confirmed = rounds.request(CutStep::Confirm, STEP_TIMEOUT).await;
-                (pinned, confirmed, stores.now().since(began).min(hold))
+                (taken, confirmed, stores.now().since(began).min(hold))
             }
             Guarantee::PerRegion => {
                 let confirmed = rounds.request(CutStep::Confirm, STEP_TIMEOUT).await;
                 stores.sleep(APPLY_WAIT * number * number + delay).await;
-                (rounds.request(CutStep::Pin, STEP_TIMEOUT).await, confirmed, Duration::ZERO)
+                (rounds.request(CutStep::Snapshot, STEP_TIMEOUT).await, confirmed, Duration::ZERO)
             }
         };
         let mut listed = rounds.request(CutStep::Release, READ_TIMEOUT).await;
-        // A late pin may be younger than the confirmations.
-        listed.retain(|store_id, _| pinned.contains_key(store_id));
+        // A late snapshot may be younger than the confirmations.
+        listed.retain(|store_id, _| taken.contains_key(store_id));
         flaws.drop_corrupt(&mut listed);
         match judge::cover(range, &listed, &confirmed) {
             Ok(mut pieces) => {
@@ -191,10 +192,10 @@ impl Cut {
                     }
                     flaws.mark(&piece.range, &mut piece.state);
                 }
-                let mut walls: Vec<_> = pinned.values().map(|report| report.wall.0).collect();
+                let mut walls: Vec<_> = taken.values().map(|report| report.wall.0).collect();
                 walls.sort_unstable();
                 Ok(Cut {
-                    pin_id: rounds.pin_id,
+                    cut_id: rounds.cut_id,
                     changes: None,
                     stores: rounds.members.iter().map(|store_id| store_id.0).collect(),
                     guarantee,
@@ -206,7 +207,7 @@ impl Cut {
                 })
             }
             Err(judge::Gap { key, regions }) => {
-                rounds.request(CutStep::Unpin, STEP_TIMEOUT).await;
+                rounds.request(CutStep::Discard, STEP_TIMEOUT).await;
                 let is_silent = |id: &StoreId| !listed.contains_key(id) || !confirmed.contains_key(id);
                 Err(Error::NoCut { key, regions, silent: all.into_iter().filter(is_silent).collect() })
             }
@@ -215,8 +216,8 @@ impl Cut {
 
     /// Returns the first pairs of `range`, which lies in `piece`, from any store that has them.
     pub(crate) async fn read(&self, stores: &impl Stores, piece: &Piece, range: KeyRange) -> Result<Page> {
-        let read = PinRead {
-            pin_id: self.pin_id,
+        let read = BackupRead {
+            cut_id: self.cut_id,
             region_id: RegionId(piece.region_id),
             range,
             ts: Timestamp(self.ts),
@@ -234,23 +235,24 @@ impl Cut {
                 self.failed.borrow_mut().insert(store_id.0);
             }
         }
-        Err(Error::PinLost { region_id: read.region_id, cause: Box::new(cause) })
+        Err(Error::SnapshotLost { region_id: read.region_id, cause: Box::new(cause) })
     }
 
-    /// Renews the pins. Returns whether every piece still has one.
+    /// Renews the snapshots. Returns whether every piece still has one.
     pub(crate) async fn renew(&self, stores: &impl Stores) -> bool {
         let reports = self.rounds(stores).request(CutStep::Look, STEP_TIMEOUT).await;
-        let has_pin = |store: &u64| reports.get(&StoreId(*store)).is_some_and(|report| report.has_pin);
-        self.pieces.iter().all(|piece| piece.stores.iter().any(has_pin))
+        let has_snapshot =
+            |store: &u64| reports.get(&StoreId(*store)).is_some_and(|report| report.has_snapshot);
+        self.pieces.iter().all(|piece| piece.stores.iter().any(has_snapshot))
     }
 
-    /// Drops the pins. A store that misses this drops its pin at the end of the lease.
-    pub(crate) async fn unpin(&self, stores: &impl Stores) {
-        self.rounds(stores).request(CutStep::Unpin, STEP_TIMEOUT).await;
+    /// Drops the snapshots. A store that misses this drops its snapshot at the end of the lease.
+    pub(crate) async fn discard(&self, stores: &impl Stores) {
+        self.rounds(stores).request(CutStep::Discard, STEP_TIMEOUT).await;
     }
 
     fn rounds<'a, S>(&self, stores: &'a S) -> Rounds<'a, S> {
-        Rounds { stores, members: self.stores.iter().copied().map(StoreId).collect(), pin_id: self.pin_id }
+        Rounds { stores, members: self.stores.iter().copied().map(StoreId).collect(), cut_id: self.cut_id }
     }
 }
 
@@ -295,7 +297,7 @@ impl<S: Stores> Rounds<'_, S> {
 
     async fn call(&self, step: CutStep, timeout: Duration) -> Vec<(StoreId, Result<CutReport>)> {
         let call = |&store_id| async move {
-            let answer = self.stores.step(store_id, step, self.pin_id);
+            let answer = self.stores.step(store_id, step, self.cut_id);
             (store_id, within(self.stores, store_id, timeout, answer).await)
         };
         join_all(self.members.iter().map(call)).await

@@ -17,7 +17,7 @@ use super::{
 use crate::{Error, Result, Stores, limits::CUTS_LOST_MAX};
 
 /// A reader of one range. Each page has every write that was acknowledged before the first read, or before the first one after
-/// [`Reader::close`]. It holds no write, and takes another cut if a store loses its pin. The keys of transactions keep the
+/// [`Reader::close`]. It holds no write, and takes another cut if a store loses its snapshot. The keys of transactions keep the
 /// timestamp of the first cut, so all pages show one snapshot.
 pub struct Reader<'a, S> {
     stores: &'a S,
@@ -71,11 +71,11 @@ impl<'a, S: Stores> Reader<'a, S> {
                     let next_piece = (piece.range.end() < range.end()).then(|| piece.range.end_key.clone());
                     return Ok(Page { pairs, next_key: next_key.or(next_piece) });
                 }
-                Err(Error::PinLost { .. }) if lost_count < CUTS_LOST_MAX => lost_count += 1,
+                Err(Error::SnapshotLost { .. }) if lost_count < CUTS_LOST_MAX => lost_count += 1,
                 Err(error) => return Err(error),
             }
             if self.cut.lock().await.take_if(|own| Rc::ptr_eq(own, &cut)).is_some() {
-                cut.unpin(self.stores).await;
+                cut.discard(self.stores).await;
             }
         }
     }
@@ -109,12 +109,12 @@ impl<'a, S: Stores> Reader<'a, S> {
         Ok(ids.iter().copied().collect())
     }
 
-    /// Drops the pins.
+    /// Drops the snapshots.
     pub async fn close(&self) {
         self.snapshot.take();
         let cut = self.cut.lock().await.take();
         if let Some(cut) = cut {
-            cut.unpin(self.stores).await;
+            cut.discard(self.stores).await;
         }
     }
 
@@ -130,7 +130,7 @@ impl<'a, S: Stores> Reader<'a, S> {
             if first.1 == now.revision { Ok(first) } else { Err(Error::RestoreChanged) }
         });
         if same.is_err() {
-            cut.unpin(self.stores).await;
+            cut.discard(self.stores).await;
         }
         let (ts, revision) = same?;
         self.snapshot.set(Some((ts, revision)));

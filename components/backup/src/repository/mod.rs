@@ -37,7 +37,7 @@ use crate::{
 
 /// The object with which a backup begins. It has no content, and without a key no bytes.
 pub(crate) const STARTED: &str = "started";
-/// The cut of an unfinished backup, which a repeated command continues while its pins live.
+/// The cut of an unfinished backup, which a repeated command continues while its snapshots live.
 pub(crate) const CUT: &str = "cut";
 pub(crate) const MANIFEST: &str = "manifest";
 

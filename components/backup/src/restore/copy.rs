@@ -85,7 +85,7 @@ impl<'a, O: Objects, C: Stores + Target> Transfer<'a, O, C> {
         Ok(self.restored.get())
     }
 
-    /// Drops the pins.
+    /// Drops the snapshots.
     pub(super) async fn close(&self) {
         self.reader.close().await;
     }

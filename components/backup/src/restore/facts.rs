@@ -98,7 +98,7 @@ impl<O: Objects, C: Stores + Target> Restore<'_, O, C> {
                 }
                 match reader.read(&KeyRange { start_key, ..range.clone() }).await {
                     // Keys that cannot be read are a reason for a restore.
-                    Err(Error::PinLost { .. }) if going.get().key_count > 0 => has_more.set(true),
+                    Err(Error::SnapshotLost { .. }) if going.get().key_count > 0 => has_more.set(true),
                     Err(error) => return Err(error),
                     Ok(page) => {
                         going.update(|sum| page.pairs.iter().fold(sum, Tally::with));

@@ -140,7 +140,7 @@ impl<O: Objects> Repository<O> {
             cluster,
             options,
             seen,
-            claim: Claim { id, holder, number: cluster.draw_pin_id() },
+            claim: Claim { id, holder, number: cluster.draw_id() },
             keeps_claim: Cell::new(false),
         })
     }

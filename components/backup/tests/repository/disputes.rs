@@ -52,7 +52,7 @@ fn a_dispute_that_begins_or_ends_after_the_cut_is_named() -> Result<()> {
             open_dispute(&cluster);
         }
         let mut backup = Box::pin(create(objects.clone(), &cluster));
-        while cluster.pins.borrow().is_empty() {
+        while cluster.snapshots.borrow().is_empty() {
             assert!(backup.as_mut().now_or_never().is_none());
         }
         let reader = Reader::new(&cluster, KeyRange::ALL);

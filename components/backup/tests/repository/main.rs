@@ -148,7 +148,7 @@ fn a_contiguous_change_uploads_little_and_no_change_nothing() -> Result<()> {
     let target = MemCluster::default();
     assert_eq!(block_on(restore(&objects, &target, KeyRange::ALL, false))?.key_count, 20_000);
     assert!(target.pairs == cluster.pairs, "the last backup needs no earlier one");
-    assert!(cluster.pins.borrow().is_empty() && target.pins.borrow().is_empty());
+    assert!(cluster.snapshots.borrow().is_empty() && target.snapshots.borrow().is_empty());
     Ok(())
 }
 
@@ -164,7 +164,7 @@ fn a_backup_resumes_after_a_kill_at_any_step_with_or_without_its_pin() -> Result
         let is_chunk = |name: &&String| name.starts_with("chunks");
         let kept: usize =
             objects.0.borrow().iter().filter(|(name, _)| is_chunk(name)).map(|(_, it)| it.len()).sum();
-        cluster.pins.borrow_mut().retain(|_, _| poll_count % 2 == 0);
+        cluster.snapshots.borrow_mut().retain(|_, _| poll_count % 2 == 0);
         let Created { manifest, uploaded_bytes, .. } = block_on(create(objects.clone(), &cluster))?;
         assert_eq!(
             uploaded_bytes + kept as u64,

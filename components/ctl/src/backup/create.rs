@@ -17,7 +17,7 @@ use super::{
 };
 use crate::{Code, Endpoints, Failure, Moment, Result, print_dry_run, print_error, print_line, units};
 
-/// The least rate. Below it a page would take longer than its pin lives.
+/// The least rate. Below it a page would take longer than its snapshot lives.
 const RATE_MIN: u64 = 64 << 10;
 
 /// The flags of `backup create`.

@@ -27,7 +27,7 @@ pub(super) fn of(error: Error, key_mode: KeyMode) -> Failure {
         Error::Port(error) | Error::Refused(error) => error.downcast().map_or_else(|_| Failure::new(Code::Failed, &text), |own| *own),
         Error::Silent(_) => Failure::new(Code::Unreachable, text),
         Error::NoCut { key, regions, silent } => no_cut(&key_text(&key), &regions, &silent),
-        Error::PinLost { .. } => Failure::new(Code::Unavailable, "the stores have dropped the backup's snapshots too many times")
+        Error::SnapshotLost { .. } => Failure::new(Code::Unavailable, "the stores have dropped the backup's snapshots too many times")
             .because(&error)
             .hint("look at `sheaf check`"),
         Error::Damaged { .. } => Failure::new(Code::Failed, "the repository is corrupt")

@@ -24,7 +24,7 @@ use tokio::{
 };
 use tonic::{Response, Status};
 use types::{
-    ClusterSettings, ClusterVersion, CutReport, CutStep, Feature, KeyMode, OpenRestore, Page, PinRead,
+    BackupRead, ClusterSettings, ClusterVersion, CutReport, CutStep, Feature, KeyMode, OpenRestore, Page,
     RegionRoute, Restores, StoreId, txn::Timestamp,
 };
 
@@ -347,11 +347,11 @@ impl Stores for Cluster {
         Box::pin(patiently("get a timestamp", async || loader.timestamp().await)).await.map_err(Error::port)
     }
 
-    async fn step(&self, store_id: StoreId, step: CutStep, pin_id: u64) -> backup::Result<CutReport> {
+    async fn step(&self, store_id: StoreId, step: CutStep, cut_id: u64) -> backup::Result<CutReport> {
         let request = CutRequest {
             cluster_id: self.settings.cluster_id.0,
             store_id: store_id.0,
-            pin_id,
+            pin_id: cut_id,
             hold_millis: 0,
         };
         let question = async |mut store: BackupClient<Channel>| match step {
@@ -364,15 +364,15 @@ impl Stores for Cluster {
                     })
                     .await
             }
-            CutStep::Pin => store.pin(request).await,
+            CutStep::Snapshot => store.pin(request).await,
             CutStep::Confirm => store.confirm(request).await,
             CutStep::Release => store.release(request).await,
-            CutStep::Unpin => store.unpin(request).await,
+            CutStep::Discard => store.unpin(request).await,
         };
         Box::pin(self.call(store_id, question)).await
     }
 
-    async fn read(&self, store_id: StoreId, read: PinRead) -> backup::Result<Page> {
+    async fn read(&self, store_id: StoreId, read: BackupRead) -> backup::Result<Page> {
         let request = admin::PinRead::from(read);
         Box::pin(self.call(store_id, async |mut store| store.read_pin(request.clone()).await)).await
     }
@@ -390,7 +390,7 @@ impl Stores for Cluster {
         meter.unwrap_or_default().silence(time).await;
     }
 
-    fn draw_pin_id(&self) -> u64 {
+    fn draw_id(&self) -> u64 {
         RandomState::new().hash_one(std::process::id())
     }
 }

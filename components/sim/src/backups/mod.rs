@@ -44,7 +44,7 @@ pub(crate) const POLL: u64 = u64::MAX;
 pub enum Shortcut {
     /// The backup reads each region at a moment of its own, and claims one instant.
     NoInstant,
-    /// The backup trusts every pin, as if the hold were a proof.
+    /// The backup trusts every snapshot, as if the hold were a proof.
     NoProof,
 }
 
@@ -77,9 +77,9 @@ pub struct Backups {
     calls: BTreeMap<CallId, Sender<AnswerBody>>,
     alarms: BTreeMap<u64, Reminder>,
     last_alarm: u64,
-    /// The moments of each cut, by its pin, and the pin that was dropped last.
+    /// The moments of each cut, by its id, and the cut that was dropped last.
     cut_times: BTreeMap<u64, CutTimes>,
-    last_pin_id: u64,
+    last_id: u64,
     restored_count: u64,
 }
 
@@ -105,7 +105,7 @@ impl Backups {
             alarms: BTreeMap::new(),
             last_alarm: NEXT,
             cut_times: BTreeMap::new(),
-            last_pin_id: 0,
+            last_id: 0,
             restored_count: 0,
         }
     }
@@ -161,7 +161,8 @@ impl Backups {
                     .for_each(|(txns, ts)| txns.record_backup(ts, &restored.pairs));
             }
             Some(Ok(Err(
-                error @ (Error::Port(_) | Error::Silent(_) | Error::NoCut { .. } | Error::PinLost { .. }),
+                error
+                @ (Error::Port(_) | Error::Silent(_) | Error::NoCut { .. } | Error::SnapshotLost { .. }),
             ))) => {
                 world.note(format_args!("the backup fails: {error:?}"));
             }
@@ -207,25 +208,25 @@ impl Backups {
             Order::Call(store_id, body, caller) => (store_id, *body, caller),
         };
         let mut time_point = || clients.history_mut().time_point(instant(world.now()));
-        if let CallBody::Cut(step, pin_id) = body {
+        if let CallBody::Cut(step, cut_id) = body {
             match step {
                 CutStep::Confirm => {
-                    _ = self.cut_times.entry(pin_id).or_insert_with(|| CutTimes {
+                    _ = self.cut_times.entry(cut_id).or_insert_with(|| CutTimes {
                         confirmed: [time_point(), time_point()],
                         released: None,
                     })
                 }
                 CutStep::Release => self
                     .cut_times
-                    .get_mut(&pin_id)
+                    .get_mut(&cut_id)
                     .into_iter()
                     .for_each(|cut_times| _ = cut_times.released.get_or_insert_with(&mut time_point)),
                 // A command drops its cut last.
-                CutStep::Unpin => self.last_pin_id = pin_id,
+                CutStep::Discard => self.last_id = cut_id,
                 CutStep::Hold(_) if self.has_short_holds => {
-                    body = CallBody::Cut(CutStep::Hold(CutStep::HOLD_MIN), pin_id)
+                    body = CallBody::Cut(CutStep::Hold(CutStep::HOLD_MIN), cut_id)
                 }
-                CutStep::Look | CutStep::Hold(_) | CutStep::Pin => {}
+                CutStep::Look | CutStep::Hold(_) | CutStep::Snapshot => {}
             }
         }
         if let Some(host) = world.host_of(store_id) {
@@ -240,8 +241,8 @@ impl Backups {
     }
 
     fn record(&mut self, world: &mut World, clients: &mut Clients, restored: &Restored) {
-        world.note(format_args!("the backup of pin {} has {} keys", self.last_pin_id, restored.pairs.len()));
-        let CutTimes { confirmed: [from, instant], released } = self.cut_times[&self.last_pin_id];
+        world.note(format_args!("the backup of cut {} has {} keys", self.last_id, restored.pairs.len()));
+        let CutTimes { confirmed: [from, instant], released } = self.cut_times[&self.last_id];
         let claims_instant = restored.guarantee == Guarantee::OneInstant || self.shortcut.is_some();
         let to = released.filter(|_| !claims_instant).unwrap_or(instant);
         for key in clients.keys() {

@@ -5,7 +5,7 @@ use std::{future::ready, time::Duration};
 use backup::{Error, Result, Stores};
 use futures::channel::oneshot;
 use types::{
-    CutReport, CutStep, Instant, KeyRange, Page, PinRead, RegionRoute, Restores, StoreId, txn::Timestamp,
+    BackupRead, CutReport, CutStep, Instant, KeyRange, Page, RegionRoute, Restores, StoreId, txn::Timestamp,
 };
 
 use crate::{
@@ -41,8 +41,8 @@ impl Stores for Port {
         answer.map(|it| Timestamp(it.version())).ok_or_else(|| Error::port("placement does not answer"))
     }
 
-    async fn step(&self, store_id: StoreId, step: CutStep, pin_id: u64) -> Result<CutReport> {
-        let answer = self.call(store_id, CallBody::Cut(step, pin_id)).await;
+    async fn step(&self, store_id: StoreId, step: CutStep, cut_id: u64) -> Result<CutReport> {
+        let answer = self.call(store_id, CallBody::Cut(step, cut_id)).await;
         if let AnswerBody::Cut(Ok(report)) = answer {
             Ok(report)
         } else {
@@ -50,8 +50,8 @@ impl Stores for Port {
         }
     }
 
-    async fn read(&self, store_id: StoreId, read: PinRead) -> Result<Page> {
-        let answer = self.call(store_id, CallBody::ReadPin(read)).await;
+    async fn read(&self, store_id: StoreId, read: BackupRead) -> Result<Page> {
+        let answer = self.call(store_id, CallBody::ReadBackup(read)).await;
         if let AnswerBody::Page(Ok(page)) = answer {
             Ok(page)
         } else {
@@ -67,7 +67,7 @@ impl Stores for Port {
         self.pass(time).await;
     }
 
-    fn draw_pin_id(&self) -> u64 {
+    fn draw_id(&self) -> u64 {
         self.new_id()
     }
 }

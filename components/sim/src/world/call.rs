@@ -5,7 +5,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use store::{AdminAction, RequestContext};
 use types::{
-    Answer, CutReport, CutStep, Outcome, Page, PinRead, Query, RecoveryOrder, RegionId, Request, Token,
+    Answer, BackupRead, CutReport, CutStep, Outcome, Page, Query, RecoveryOrder, RegionId, Request, Token,
     feed::{JournalAnswer, JournalCall},
 };
 
@@ -33,9 +33,9 @@ pub enum CallBody {
     Admin(RegionId, AdminAction),
     Compact(RegionId),
     Recover(RecoveryOrder),
-    /// A step of the cut with this pin.
+    /// A step of the cut with this id.
     Cut(CutStep, u64),
-    ReadPin(PinRead),
+    ReadBackup(BackupRead),
     Journal(JournalCall),
 }
 

@@ -160,11 +160,11 @@ impl Process {
             CallBody::Recover(order) => {
                 self.answers.responder(id, AnswerBody::Admin).reply(self.store.recover(order))
             }
-            CallBody::Cut(step, pin_id) => {
-                self.answers.responder(id, AnswerBody::Cut).reply(Ok(self.store.cut(step, pin_id)))
+            CallBody::Cut(step, cut_id) => {
+                self.answers.responder(id, AnswerBody::Cut).reply(Ok(self.store.cut(step, cut_id)))
             }
-            CallBody::ReadPin(read) => {
-                self.answers.responder(id, AnswerBody::Page).reply(self.store.read_pin(&read))
+            CallBody::ReadBackup(read) => {
+                self.answers.responder(id, AnswerBody::Page).reply(self.store.read_backup(&read))
             }
             CallBody::Journal(call) => {
                 self.store.ask_journal(call, self.answers.responder(id, AnswerBody::Journal))

@@ -27,7 +27,7 @@ fn regions_are_read_at_different_moments() -> Result<(), Violation> {
     assert_found(Shortcut::NoInstant, |_, _| {})
 }
 
-/// The leader's store gets no hold, and acknowledges writes that its pinned followers have not applied.
+/// The leader's store gets no hold, and acknowledges writes that its followers' snapshots have not applied.
 #[test]
 fn the_backup_cannot_reach_a_leader() -> Result<(), Violation> {
     assert_found(Shortcut::NoProof, |scene, step| {
@@ -38,7 +38,7 @@ fn the_backup_cannot_reach_a_leader() -> Result<(), Violation> {
     })
 }
 
-/// Calls are delayed for longer than a hold lasts, so one store writes again before another one pins.
+/// Calls are delayed for longer than a hold lasts, so one store writes again before another one takes its snapshot.
 #[test]
 fn a_hold_ends_before_the_last_pin() -> Result<(), Violation> {
     assert_found(Shortcut::NoProof, |scene, _| {
@@ -68,18 +68,19 @@ fn a_hold_keeps_writes_waiting_and_ends_by_itself() -> Result<(), Violation> {
     recover(&mut scene)
 }
 
-/// A pin that its command has forgotten would keep every replaced value on the disk.
+/// A snapshot that its command has forgotten would keep every replaced value on the disk.
 #[test]
 fn a_pin_ends_with_its_lease_or_when_the_disk_fills() -> Result<(), Violation> {
     let mut scene = begin(1)?;
     scene.clients.stop();
-    let has_pin =
-        |scene: &Scene, host, step| scene.world.store(HostId(host)).expect("it runs").cut(step, 7).has_pin;
-    assert!((0..3).all(|host| has_pin(&scene, host, types::CutStep::Pin)));
+    let has_snapshot = |scene: &Scene, host, step| {
+        scene.world.store(HostId(host)).expect("it runs").cut(step, 7).has_snapshot
+    };
+    assert!((0..3).all(|host| has_snapshot(&scene, host, types::CutStep::Snapshot)));
     scene.world.fill_disk(HostId(0), false);
     pass(&mut scene, Duration::from_secs(5 * 60 + 30))?;
-    assert!(!has_pin(&scene, 0, types::CutStep::Look) && has_pin(&scene, 1, types::CutStep::Look));
+    assert!(!has_snapshot(&scene, 0, types::CutStep::Look) && has_snapshot(&scene, 1, types::CutStep::Look));
     pass(&mut scene, Duration::from_secs(5 * 60))?;
-    assert!(has_pin(&scene, 1, types::CutStep::Look) && !has_pin(&scene, 2, types::CutStep::Look));
+    assert!(has_snapshot(&scene, 1, types::CutStep::Look) && !has_snapshot(&scene, 2, types::CutStep::Look));
     Ok(())
 }

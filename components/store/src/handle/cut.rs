@@ -1,4 +1,4 @@
-//! The steps of a backup's [cut](crate::cut), and the reads of its pin.
+//! The steps of a backup's [cut](crate::cut), and the reads of its snapshot.
 
 use std::time::Duration;
 
@@ -7,11 +7,11 @@ use kv::{
     read::{Budget, ReadScope},
 };
 use telemetry::names;
-use types::{CutReport, CutStep, LogEnd, Page, PinRead, PinnedPeer, RegionId};
+use types::{BackupPeer, BackupRead, CutReport, CutStep, LogEnd, Page, RegionId};
 
 use crate::{
     background::{Job, Priority},
-    cut::pins::Pin,
+    cut::snapshots::BackupSnapshot,
     disk::codec::{ApplyState, RegionRow},
     error::{Error, Result},
     handle::Store,
@@ -22,9 +22,9 @@ use crate::{
 };
 
 impl Store {
-    /// Takes a step of the cut that `pin_id` names. Only `Release` may wait for the disk, after it has ended the hold.
+    /// Takes a step of the cut that `cut_id` names. Only `Release` may wait for the disk, after it has ended the hold.
     #[must_use]
-    pub fn cut(&self, step: CutStep, pin_id: u64) -> CutReport {
+    pub fn cut(&self, step: CutStep, cut_id: u64) -> CutReport {
         let (inner, now) = (&self.inner, self.inner.clock.monotonic());
         let mut report = CutReport { wall: inner.health.time(now).wall, ..CutReport::default() };
         match step {
@@ -36,13 +36,15 @@ impl Store {
                     .len() as u64;
             }
             CutStep::Hold(time) => {
-                inner.hold.begin(now, pin_id, time);
+                inner.hold.begin(now, cut_id, time);
                 metrics::counter!(names::BACKUP_HOLDS).increment(1);
                 inner.router.broadcast_raft(|| RaftMail::Hold);
             }
-            CutStep::Pin => {
-                inner.pins.insert(now, pin_id, Pin { snapshot: inner.kv.snapshot(), wall: report.wall })
-            }
+            CutStep::Snapshot => inner.backup_snapshots.insert(
+                now,
+                cut_id,
+                BackupSnapshot { kv: inner.kv.snapshot(), wall: report.wall },
+            ),
             // A view has the end of the log before an acknowledgement of it leaves the store.
             CutStep::Confirm => {
                 report.log_ends = self.of_client_peers(|view| {
@@ -54,43 +56,44 @@ impl Store {
                 });
             }
             CutStep::Release => {
-                if inner.hold.end(pin_id) {
+                if inner.hold.end(cut_id) {
                     inner.router.broadcast_raft(|| RaftMail::Hold);
                 }
-                if let Some(pin) = inner.pins.renew(now, pin_id) {
+                if let Some(snapshot) = inner.backup_snapshots.renew(now, cut_id) {
                     let region_ids = self
                         .of_client_peers(|view| (!view.is_quarantined).then_some(view.region_id))
                         .into_iter();
-                    report.peers =
-                        region_ids.filter_map(|id| Some(self.find_pinned(&pin, id).ok()??.0)).collect();
+                    report.peers = region_ids
+                        .filter_map(|id| Some(self.find_backup_peer(&snapshot, id).ok()??.0))
+                        .collect();
                 }
             }
-            CutStep::Unpin => inner.pins.remove(pin_id),
+            CutStep::Discard => inner.backup_snapshots.remove(cut_id),
         }
-        CutReport { has_pin: inner.pins.renew(now, pin_id).is_some(), ..report }
+        CutReport { has_snapshot: inner.backup_snapshots.renew(now, cut_id).is_some(), ..report }
     }
 
-    /// Returns the time for which the caller of [`Store::read_pin`] should wait, so that backups keep to their share.
+    /// Returns the time for which the caller of [`Store::read_backup`] should wait, so that backups keep to their share.
     #[must_use]
     pub fn backup_rest(&self) -> Duration {
         self.inner.background.rest(Job::Backup)
     }
 
-    /// Returns a page of a pinned region. It blocks.
-    pub fn read_pin(&self, read: &PinRead) -> Result<Page> {
+    /// Returns a page of a region in a backup snapshot. It blocks.
+    pub fn read_backup(&self, read: &BackupRead) -> Result<Page> {
         let (inner, region_id, began) = (&self.inner, read.region_id, self.inner.clock.monotonic());
-        let pin = inner.pins.renew(began, read.pin_id).ok_or_else(|| {
+        let snapshot = inner.backup_snapshots.renew(began, read.cut_id).ok_or_else(|| {
             Error::Refused(
                 "the snapshot for this backup or export is gone: the store has restarted, its disk is full, or the snapshot was idle for too long"
                     .to_owned(),
             )
         })?;
-        let found = self.find_pinned(&pin, region_id)?.filter(|_| region_id != RegionId::PLACEMENT);
+        let found = self.find_backup_peer(&snapshot, region_id)?.filter(|_| region_id != RegionId::PLACEMENT);
         let found = found.filter(|(peer, _)| peer.region.range.contains_range(&read.range));
         let (peer, time) = found.ok_or_else(|| {
             Error::Invalid(format!("the snapshot has no region {region_id} with these keys"))
         })?;
-        let (scope, snapshot) = (ReadScope { region_id, range: &peer.region.range, time }, &*pin.snapshot);
+        let (scope, snapshot) = (ReadScope { region_id, range: &peer.region.range, time }, &*snapshot.kv);
         let budget = || Budget::new(inner.ledger.slice_bytes(SNAPSHOT_CHUNK_BYTES));
         let page = kv::read::page(&read.range, &scope, snapshot, &mut budget()).and_then(|raw| {
             if read.ts.is_zero() {
@@ -102,10 +105,14 @@ impl Store {
         page.map_err(|error| self.failed_read(region_id, &error))
     }
 
-    /// Returns a peer as the pin has it, with the time of its values. A value is left out only if it has expired by both clocks,
-    /// for either may be ahead.
-    fn find_pinned(&self, pin: &Pin, region_id: RegionId) -> Result<Option<(PinnedPeer, RegionTime)>> {
-        let get = |key: &[u8]| pin.snapshot.get(key);
+    /// Returns a peer as the snapshot has it, with the time of its values. A value is left out only if it has expired by
+    /// both clocks, for either may be ahead.
+    fn find_backup_peer(
+        &self,
+        snapshot: &BackupSnapshot,
+        region_id: RegionId,
+    ) -> Result<Option<(BackupPeer, RegionTime)>> {
+        let get = |key: &[u8]| snapshot.kv.get(key);
         let read = || {
             Ok((
                 RegionRow::read(region_id, get)?,
@@ -118,8 +125,8 @@ impl Store {
             |(RegionRow { region, .. }, ApplyState { position, region_clock, size, .. })| {
                 let (is_frozen, size_bytes) =
                     (part.is_some_and(|part| part.is_frozen()), size.estimate().size_bytes);
-                let time = RegionTime { clock: region_clock, present: region_clock.min(pin.wall) };
-                (PinnedPeer { region, applied: position, is_frozen, size_bytes }, time)
+                let time = RegionTime { clock: region_clock, present: region_clock.min(snapshot.wall) };
+                (BackupPeer { region, applied: position, is_frozen, size_bytes }, time)
             },
         ))
     }

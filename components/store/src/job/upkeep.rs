@@ -12,7 +12,7 @@ use types::{Instant, StoreLoad};
 use crate::{
     background::Background,
     config::Config,
-    cut::Pins,
+    cut::BackupSnapshots,
     damage::Damage,
     disk::{
         reclaim::{DiskState, Reclaiming},
@@ -41,7 +41,7 @@ parts! {
     kv: dyn KvEngine,
     ledger: Ledger,
     log: dyn LogEngine,
-    pins: Pins,
+    backup_snapshots: BackupSnapshots,
     reclaiming: Reclaiming,
     router: Router,
     version: ActiveVersion,
@@ -255,9 +255,10 @@ impl Worker for Upkeep {
         if now >= self.next_check {
             let (space_before, was_full) = (self.space, self.space.is_full());
             self.next_check = now + self.check_space();
-            // A pin that is taken on a full disk stays, so that such a cluster can still be backed up.
-            let pin_count = self.parts.pins.expire(now, self.space.is_full() && self.space != space_before);
-            metrics::gauge!(names::BACKUP_PINS).set(pin_count as f64);
+            // A backup snapshot that is taken on a full disk stays, so that such a cluster can still be backed up.
+            let snapshot_count =
+                self.parts.backup_snapshots.expire(now, self.space.is_full() && self.space != space_before);
+            metrics::gauge!(names::BACKUP_PINS).set(snapshot_count as f64);
             let unflushed = self.parts.kv.unflushed_bytes();
             if now >= self.next_count {
                 self.next_count = now + DISK_CHECK_INTERVAL;

@@ -15,7 +15,7 @@ use tokio::{
     time::{sleep, timeout},
 };
 use tonic::{Request, Response, Status};
-use types::{Command, CutStep, KeyRange, PinRead, RegionId, feed::Feed, txn::Timestamp};
+use types::{BackupRead, Command, CutStep, KeyRange, RegionId, feed::Feed, txn::Timestamp};
 
 use super::status_of;
 use crate::{
@@ -56,7 +56,7 @@ impl backup_server::Backup for Backup {
     }
 
     async fn pin(&self, request: Request<CutRequest>) -> Reported {
-        self.audited_step(CutStep::Pin, request).await
+        self.audited_step(CutStep::Snapshot, request).await
     }
 
     async fn confirm(&self, request: Request<CutRequest>) -> Reported {
@@ -68,15 +68,15 @@ impl backup_server::Backup for Backup {
     }
 
     async fn unpin(&self, request: Request<CutRequest>) -> Reported {
-        self.audited_step(CutStep::Unpin, request).await
+        self.audited_step(CutStep::Discard, request).await
     }
 
     async fn read_pin(&self, request: Request<admin::PinRead>) -> Reply<admin::Page> {
-        let read = PinRead::try_from(request.into_inner())
+        let read = BackupRead::try_from(request.into_inner())
             .map_err(|error| Status::invalid_argument(error.to_string()))?;
         let store = self.0.started()?.store.clone();
         sleep(store.backup_rest()).await;
-        let page = blocking(move || store.read_pin(&read)).await?;
+        let page = blocking(move || store.read_backup(&read)).await?;
         Ok(Response::new(page.map_err(|error| Status::failed_precondition(error.to_string()))?.into()))
     }
 
