@@ -103,7 +103,9 @@ impl Context {
 
     pub(crate) async fn status_for(&self, request: ClusterStatusRequest) -> Result<ClusterStatusResponse> {
         let question = async |mut admin: Admin| admin.cluster_status(request.clone()).await;
-        self.request("ask for the cluster's status", question).await.map(escape_status)
+        let status = self.request("ask for the cluster's status", question).await?;
+        status.settings.iter().try_for_each(|settings| check_version(settings.cluster_version))?;
+        Ok(escape_status(status))
     }
 
     /// Returns a store that is not removed.
@@ -223,6 +225,16 @@ impl Context {
             .await?;
         Ok(answer.first_id)
     }
+}
+
+/// Refuses a cluster that would ignore parts of today's requests, such as the owner of a restore. Version 1 reports a zero.
+fn check_version(number: u32) -> Result<()> {
+    let (version, oldest) = (number.max(1), types::ClusterVersion::OLDEST_RUNNING);
+    if version >= oldest.0 {
+        return Ok(());
+    }
+    let text = format!("the cluster runs at version {version}, and this binary needs {oldest} or later");
+    Err(Failure::new(Code::Refused, text).hint("until the cluster is upgraded, use the binary of its stores"))
 }
 
 /// The failure of a command that names an unknown store.

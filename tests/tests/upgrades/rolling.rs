@@ -176,6 +176,8 @@ async fn a_cluster_below_version_4_is_not_rolled_but_migrated_when_all_its_store
         (0..3).try_for_each(|at| cluster.spawn(at))?;
         cluster.whole(3).await?;
         let load = Load::over(cluster.client().await?, 4, (0..8).map(|at| format!("load-{at}")).collect());
+        let refused = cluster.sheaf("upgrade status", REFUSED).await?.error;
+        ensure!(refused.contains(&format!("the cluster runs at version {format}")), "{refused}");
 
         cluster.stop(0).await?;
         cluster.install(0, &binary()?);
