@@ -12,8 +12,12 @@ fn an_eager_writer_is_slowed_and_never_meets_a_stall_of_rocksdb() {
     let variant = "compression_per_level=kNoCompression:kZSTD;compression_opts={level=19}".to_owned();
     let options = Options { table_bytes: 1 << 20, kv_memtable_bytes: 2 << 20, variant, ..Options::default() };
     let kv = RocksKv::open(folder.path(), &options).unwrap();
-    let mut slowed_count = 0;
-    for _ in 0..by_tier(1_600, 3_200) {
+    let (batch_count, mut slowed_count) = (by_tier(1_600, 3_200), 0);
+    for at in 0..20 * batch_count {
+        // On a busy machine the writer may get so little CPU time that compactions keep up for a while.
+        if at >= batch_count && slowed_count > 0 {
+            break;
+        }
         let mut batch = KvBatch::new();
         for _ in 0..64 {
             let value: Vec<u8> = (0..125).flat_map(|_| random.draw().to_be_bytes()).collect();
