@@ -63,6 +63,4 @@ pub use message::{Echo, Message, MessageBody, SnapshotMeta};
 use options::OwnOptions;
 pub use options::{Behaviour, InitialState, Options};
 pub use ready::{ReadState, Ready, RoleChange};
-pub use status::{
-    Fortification, Lease, PeerStatus, Replication, Role, SnapshotOutcome, Status,
-};
+pub use status::{Fortification, Lease, PeerStatus, Replication, Role, SnapshotOutcome, Status};

@@ -13,8 +13,6 @@ pub struct ClockLeads {
     pub region_clock_ms: u64,
     /// The number of those regions whose clock is ahead.
     pub region_count: u64,
-    /// The highest forgotten client id among those regions, and its region.
-    pub forgotten: Option<(u64, RegionId)>,
 }
 
 impl Store {
@@ -36,7 +34,7 @@ impl Store {
         self.inner.health.note_timestamp(timestamp);
     }
 
-    /// Returns what a wrong clock or client id has left behind, as far as this store knows.
+    /// Returns what a wrong clock has left behind, as far as this store knows.
     #[must_use]
     pub fn clock_leads(&self) -> ClockLeads {
         let wall = self.time(self.inner.clock.monotonic());
@@ -46,15 +44,12 @@ impl Store {
         let timestamp = SessionStamp::time_of(self.inner.health.newest_timestamp());
         let mut leads = ClockLeads { timestamp_ms: lead_of(timestamp).unwrap_or(0), ..ClockLeads::default() };
         for view in self.inner.views.all().into_iter().filter(|view| view.is_leader()) {
-            let (region_id, region_clock, forgotten_id) =
-                view.read(|state| (state.region_id, state.time.region_clock(), state.time.forgotten_id()));
+            let (region_id, region_clock) = view.read(|state| (state.region_id, state.time.region_clock()));
             // No row of placement expires.
             if let Some(lead_ms) = lead_of(region_clock).filter(|_| region_id != RegionId::PLACEMENT) {
                 leads.region_clock_ms = leads.region_clock_ms.max(lead_ms);
                 leads.region_count += 1;
             }
-            let forgotten_ms = lead_of(SessionStamp::time_of(forgotten_id));
-            leads.forgotten = leads.forgotten.max(forgotten_ms.map(|lead_ms| (lead_ms, region_id)));
         }
         leads
     }

@@ -290,14 +290,11 @@ fn a_region_that_has_forgotten_a_made_up_id_takes_sessions_again() {
     lead_on(&mut cluster, SECOND);
     // A leader reads the forgotten id when it applies its first write of a session.
     assert_eq!(cluster.submit_as(RegionId::FIRST, stamp_ahead(&cluster, 0), put("refused")), expired);
-    let forgotten = cluster.store(SECOND).clock_leads().forgotten;
-    assert!(matches!(forgotten, Some((lead_ms, RegionId::FIRST)) if lead_ms > 29 * DAY_MS), "{forgotten:?}");
 
     let repeated = cluster.start_submit_as(RegionId::FIRST, early, put("early"));
     let timestamp = stamp_ahead(&cluster, 0).client_id;
     give_timestamp(&mut cluster, Ok(timestamp));
     assert_eq!(cluster.finish(repeated), expired, "a forgotten session stays forgotten");
-    assert_eq!(cluster.store(SECOND).clock_leads().forgotten, None);
     for (store, value) in [(SECOND, "second"), (THIRD, "third")] {
         lead_on(&mut cluster, store);
         assert_eq!(

@@ -22,7 +22,7 @@ pub(crate) enum ClientKind {
 impl ClientKind {
     /// Returns the kind of client that makes a call with a single request.
     pub(crate) fn of(metadata: &MetadataMap) -> ClientKind {
-        if metadata.contains_key(proto::OWN_CLIENT) || metadata.contains_key(proto::WANTS_PROGRESS) {
+        if metadata.contains_key(proto::OWN_CLIENT) {
             ClientKind::Sheaf
         } else if is_early_rust(metadata) {
             ClientKind::EarlyRust
