@@ -3,7 +3,7 @@
 pub(crate) use ctl::{Code, Failure, Result};
 
 /// The advice where a store's data cannot be used. No hint says to erase a data directory, or to begin with an empty one: this
-/// one may hold the last copy of a region. Only placement knows, and `store forget` asks it.
+/// one may hold the last replica of a region. Only placement knows, and `store forget` asks it.
 pub(crate) const KEEP_DATA: &str = "keep this data directory, because regions may need what it holds: remove the cause, and start the store again. If \
      that is impossible, run `sheaf store drain ID` and then `sheaf store forget ID` against another store: `forget` is \
      refused while a region needs this one";

@@ -13,10 +13,10 @@ pub enum Error {
     Port(Box<dyn std::error::Error + Send + Sync>),
     #[error("store {0} does not answer")]
     Silent(StoreId),
-    /// No attempt has proven a copy of every region.
+    /// No attempt has proven a replica of every region.
     #[error("no cut has a provably current replica of every region")]
     NoCut {
-        /// The first key without such a copy.
+        /// The first key without such a replica.
         key: Bytes,
         /// The regions without one, as far as a store has named them.
         regions: Vec<RegionId>,

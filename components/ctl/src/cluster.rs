@@ -36,13 +36,13 @@ pub(crate) struct StoreLine {
     pub(crate) silent_seconds: Option<u64>,
     pub(crate) regions: Option<u64>,
     pub(crate) leads: Option<u64>,
-    /// Bytes of the regions with a copy there.
+    /// Bytes of the regions with a replica there.
     used_bytes: Option<u64>,
     pub(crate) free_bytes: Option<u64>,
     pub(crate) capacity_bytes: Option<u64>,
     /// True if the store should lead nothing now: its disk is full or stuck, its clock is off, or it is stopping.
     pub(crate) is_unfit: bool,
-    /// True if it is unfit for a reason for which its copies do not count.
+    /// True if it is unfit for a reason for which its replicas do not count.
     pub(crate) has_fault: bool,
     /// Regions whose log there differs from their leader's.
     pub(crate) diverged_regions: u64,
@@ -86,8 +86,8 @@ pub(crate) struct Pace {
 pub(crate) struct ListedRegion {
     pub(crate) view: RegionView,
     pub(crate) problems: Vec<RegionProblem>,
-    /// The number of its copies that count. Absent: it has no problem, or the store does not say.
-    pub(crate) copy_count: Option<u32>,
+    /// The number of its replicas that count. Absent: it has no problem, or the store does not say.
+    pub(crate) replica_count: Option<u32>,
 }
 
 impl Context {
@@ -252,7 +252,7 @@ fn regions_in(answer: ListRegionsResponse) -> impl Iterator<Item = ListedRegion>
         ListedRegion {
             view,
             problems: problems.unwrap_or_default(),
-            copy_count: of_region.and_then(|found| found.copy_count),
+            replica_count: of_region.and_then(|found| found.copy_count),
         }
     })
 }
@@ -275,7 +275,7 @@ fn store_line(view: &StoreView, status: &ClusterStatusResponse, now_millis: u64)
         (StoreState::Draining, true) => "draining",
         (StoreState::Up | StoreState::Unspecified, true) => "up",
     };
-    // A store that has just joined has sent no report yet, and may have copies already.
+    // A store that has just joined has sent no report yet, and may have replicas already.
     let is_counted = view.stats.is_some() || !status.is_from_memory;
     let of_store =
         |sums: &BTreeMap<u64, u64>| is_counted.then(|| sums.get(&row.id).copied().unwrap_or_default());

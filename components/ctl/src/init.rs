@@ -71,16 +71,16 @@ pub(crate) async fn run(args: Args) -> Result<Code> {
     let look = async || {
         let status = context.status().await?;
         let up = status.stores.iter().filter(|store| store.is_alive).count();
-        Ok(if up >= wanted && has_copies(&status, up) {
-            Progress::Ended((up as u64, possible_copies(&status, up), status.copies_wanted as usize))
+        Ok(if up >= wanted && has_replicas(&status, up) {
+            Progress::Ended((up as u64, possible_replicas(&status, up), status.copies_wanted as usize))
         } else {
             Progress::Running(format!("{up} of {wanted} stores are up"))
         })
     };
     match waiting.watch(look).await? {
-        Waited::Ended((up, copies, wanted), _) => {
-            let has = if copies < wanted {
-                format!("only {copies} of its {wanted} replicas")
+        Waited::Ended((up, replicas, wanted), _) => {
+            let has = if replicas < wanted {
+                format!("only {replicas} of its {wanted} replicas")
             } else {
                 "its replicas".to_owned()
             };
@@ -113,19 +113,19 @@ async fn begin(args: &Args) -> Result<(Context, InitResponse)> {
     Ok((context, answer))
 }
 
-/// Returns whether every region serves, with as many of its copies as `up` stores can hold.
-fn has_copies(status: &ClusterStatusResponse, up: usize) -> bool {
-    let copies = possible_copies(status, up);
+/// Returns whether every region serves, with as many of its replicas as `up` stores can hold.
+fn has_replicas(status: &ClusterStatusResponse, up: usize) -> bool {
+    let replicas = possible_replicas(status, up);
     let are_there = match Judgement::of(status).verdict {
         Verdict::Healthy => true,
-        Verdict::Degraded => status.copy_count_min as usize >= copies,
+        Verdict::Degraded => status.copy_count_min as usize >= replicas,
         Verdict::Unavailable => false,
     };
-    are_there && stores_that_may_fail(status) >= copies.saturating_sub(1) / 2
+    are_there && stores_that_may_fail(status) >= replicas.saturating_sub(1) / 2
 }
 
-/// Returns the number of copies that placement makes on `up` stores. It is odd.
-fn possible_copies(status: &ClusterStatusResponse, up: usize) -> usize {
+/// Returns the number of replicas that placement makes on `up` stores. It is odd.
+fn possible_replicas(status: &ClusterStatusResponse, up: usize) -> usize {
     up.min(status.copies_wanted as usize).saturating_sub(1) | 1
 }
 

@@ -26,7 +26,7 @@ use crate::{
 /// The pauses in which followers may learn of a commit. Each is followed by another look, and the first is a heartbeat long.
 const COMMIT_WAITS_MS: [u64; 3] = [125, 375, 1_000];
 
-/// The entries by which a store's copy of the placement group may lag. The stores are not asked at the same moment.
+/// The entries by which a store's replica of the placement group may lag. The stores are not asked at the same moment.
 const PLACEMENT_LAG_MAX: u64 = 16;
 
 /// The regions that an answer names.
@@ -45,8 +45,8 @@ pub struct Args {
     reading: Reading,
 }
 
-/// The copies of all regions, and the stores that they can count on.
-pub(crate) struct Copies {
+/// The replicas of all regions, and the stores that they can count on.
+pub(crate) struct Replicas {
     pub(crate) status: ClusterStatusResponse,
     /// The placement group comes first.
     regions: Vec<RegionRoute>,
@@ -57,23 +57,23 @@ pub(crate) async fn run(store_id: u64, args: Args) -> Result<Code> {
     if args.wait {
         let context = args.reading.endpoints.context()?;
         let look = async || {
-            let copies = Copies::fetch(&context).await?;
-            copies.check_store(store_id)?;
-            Ok(copies.obstacle(store_id).map_or(Progress::Ended(copies), Progress::Running))
+            let replicas = Replicas::fetch(&context).await?;
+            replicas.check_store(store_id)?;
+            Ok(replicas.obstacle(store_id).map_or(Progress::Ended(replicas), Progress::Running))
         };
         return match WaitFlags::at_most(args.timeout).watch(look).await? {
-            Waited::Ended(copies, _) => args.reading.output.show(async || copies.answer(store_id)).await,
+            Waited::Ended(replicas, _) => args.reading.output.show(async || replicas.answer(store_id)).await,
             Waited::Left(code) => {
                 print_error(&format!("Stopped waiting, and store {store_id} may not be stopped yet."));
                 Ok(code)
             }
         };
     }
-    args.reading.show(async |context| Copies::fetch(context).await?.answer(store_id)).await
+    args.reading.show(async |context| Replicas::fetch(context).await?.answer(store_id)).await
 }
 
-impl Copies {
-    pub(crate) async fn fetch(context: &Context) -> Result<Copies> {
+impl Replicas {
+    pub(crate) async fn fetch(context: &Context) -> Result<Replicas> {
         let vitals = VitalsRequest {
             region_id: RegionId::PLACEMENT.0,
             has_commit_indexes: true,
@@ -93,15 +93,15 @@ impl Copies {
             status = context.status_with(Some(vitals)).await?;
         }
         let found = context.known_regions(&status, KeyRange::ALL, None).await?;
-        Copies::new(status, found.into_iter().map(|found| found.view), &committed)
+        Replicas::new(status, found.into_iter().map(|found| found.view), &committed)
     }
 
-    /// Judges the copies by the commit index that each region had when the question was asked.
+    /// Judges the replicas by the commit index that each region had when the question was asked.
     fn new(
         status: ClusterStatusResponse,
         regions: impl IntoIterator<Item = RegionView>,
         committed: &BTreeMap<u64, u64>,
-    ) -> Result<Copies> {
+    ) -> Result<Replicas> {
         let answering =
             status.vitals.iter().filter(|it| it.unfit_reasons.iter().all(|it| Reason::is_harmless_name(it)));
         let reliable = answering.map(|vitals| vitals.store_id).collect();
@@ -117,14 +117,14 @@ impl Copies {
             Ok(route)
         };
         let regions = placement_view(&status).into_iter().chain(regions).map(judge).collect::<Result<_>>()?;
-        Ok(Copies { regions, reliable, status })
+        Ok(Replicas { regions, reliable, status })
     }
 
-    /// Returns the number of regions whose copy on a store is not up to date.
+    /// Returns the number of regions whose replica on a store is not up to date.
     pub(crate) fn behind_count(&self, store_id: u64) -> u64 {
         let is_behind = |route: &&RegionRoute| {
             let peer = route.region.peers.iter().find(|peer| peer.store_id.0 == store_id);
-            peer.map(route.copies(|_| true).facts).is_some_and(|it| !it.is_heard || !it.is_current)
+            peer.map(route.replicas(|_| true).facts).is_some_and(|it| !it.is_heard || !it.is_current)
         };
         self.regions.iter().filter(is_behind).count() as u64
     }
@@ -152,11 +152,11 @@ impl Copies {
     fn needing(&self, store_id: u64) -> Vec<u64> {
         let links = links_of(&self.status);
         let needs = |route: &&RegionRoute| {
-            let copies = route.copies(|id| self.reliable.contains(&id.0));
-            // Only a leader knows which copies are up to date.
-            let goes_on = route.leader.is_some() && links.can_spare(&copies, StoreId(store_id));
+            let replicas = route.replicas(|id| self.reliable.contains(&id.0));
+            // Only a leader knows which replicas are up to date.
+            let goes_on = route.leader.is_some() && links.can_spare(&replicas, StoreId(store_id));
             !goes_on
-                && copies
+                && replicas
                     .peers
                     .iter()
                     .any(|peer| peer.store_id.0 == store_id && peer.role != PeerRole::Learner)
@@ -194,7 +194,7 @@ impl Copies {
     }
 }
 
-/// Returns the placement group as if it were a region of the directory. The applied indexes show which copies lag.
+/// Returns the placement group as if it were a region of the directory. The applied indexes show which replicas lag.
 fn placement_view(status: &ClusterStatusResponse) -> Option<RegionView> {
     let group = status.placement_group.clone()?;
     let newest = status.vitals.iter().filter_map(|vitals| vitals.applied_index).max().unwrap_or_default();
@@ -252,12 +252,12 @@ mod tests {
 
     /// Returns the stores that may be stopped.
     fn stoppable(status: ClusterStatusResponse, region: RegionView) -> Vec<u64> {
-        let copies = Copies::new(status, [region], &[(2, 50)].into()).unwrap();
-        (1..=5).filter(|id| copies.obstacle(*id).is_none()).collect()
+        let replicas = Replicas::new(status, [region], &[(2, 50)].into()).unwrap();
+        (1..=5).filter(|id| replicas.obstacle(*id).is_none()).collect()
     }
 
     #[test]
-    fn a_copy_that_is_behind_or_down_does_not_count() {
+    fn a_replica_that_is_behind_or_down_does_not_count() {
         let whole = view(2, &[PeerRole::Voter; 3]);
         assert_eq!(stoppable(status(), whole.clone()), [1, 2, 3, 4, 5]);
         assert_eq!(stoppable(status(), RegionView { pending_peers: vec![3], ..whole.clone() }), [3, 4, 5]);
@@ -283,7 +283,7 @@ mod tests {
     }
 
     #[test]
-    fn a_copy_that_is_damaged_or_disputed_or_lacks_a_commit_does_not_count() {
+    fn a_replica_that_is_damaged_or_disputed_or_lacks_a_commit_does_not_count() {
         let (whole, mut asked) = (view(2, &[PeerRole::Voter; 3]), status());
         assert_eq!(stoppable(status(), RegionView { damaged_peers: vec![3], ..whole.clone() }), [3, 4, 5]);
         assert_eq!(stoppable(status(), RegionView { is_disputed: true, ..whole.clone() }), [4, 5]);

@@ -83,7 +83,7 @@ pub enum Name {
     VersionLife,
     /// The number of replicas of each region: 1, 3, 5 or 7. Also named `copies`.
     #[value(name = "replicas", alias = "copies")]
-    Copies,
+    Replicas,
     /// The kinds of balancing, separated by commas: replicas (shown as `copies`), space, leaders, load, splits and speed; or
     /// `all`, or `none`.
     BalanceBy,
@@ -188,7 +188,7 @@ impl Name {
         Name::MergeAfter,
         Name::BackupMaxAge,
         Name::VersionLife,
-        Name::Copies,
+        Name::Replicas,
         Name::BalanceBy,
         Name::ScrubEvery,
         Name::ChangeLife,
@@ -196,7 +196,7 @@ impl Name {
 
     /// Returns the name in the stores' rows, in backups and in JSON.
     fn stored_name(self) -> &'static str {
-        if self == Name::Copies { "copies" } else { self.text() }
+        if self == Name::Replicas { "copies" } else { self.text() }
     }
 
     fn text(self) -> &'static str {
@@ -208,7 +208,7 @@ impl Name {
             Name::MergeAfter => "merge_after",
             Name::BackupMaxAge => "backup_max_age",
             Name::VersionLife => "version_life",
-            Name::Copies => "replicas",
+            Name::Replicas => "replicas",
             Name::BalanceBy => "balance_by",
             Name::ScrubEvery => "scrub_every",
             Name::ChangeLife => "change_life",
@@ -224,7 +224,7 @@ impl Name {
             Name::MergeAfter | Name::ChangeLife => "1h",
             Name::BackupMaxAge => "never",
             Name::VersionLife => "1d",
-            Name::Copies => "3",
+            Name::Replicas => "3",
             Name::BalanceBy => "all",
             Name::ScrubEvery => "7d",
         }
@@ -245,7 +245,7 @@ impl Name {
             Name::VersionLife => units::exactly(Duration::from_millis(row.version_life_millis)),
             Name::ChangeLife if row.change_life_millis == 0 => self.default().to_owned(),
             Name::ChangeLife => units::exactly(Duration::from_millis(row.change_life_millis)),
-            Name::Copies => row.voter_count.to_string(),
+            Name::Replicas => row.voter_count.to_string(),
             Name::BalanceBy => kinds_of(row),
             Name::ScrubEvery => {
                 row.scrub_every_millis.map_or_else(|| self.default().to_owned(), time_or_never)
@@ -282,7 +282,7 @@ impl Name {
             (Name::SessionLife, _) => request.session_life_millis = Some(millis(value)?),
             (Name::VersionLife, _) => request.version_life_millis = Some(millis(value)?),
             (Name::ChangeLife, _) => request.change_life_millis = Some(millis(value)?),
-            (Name::Copies, count) => {
+            (Name::Replicas, count) => {
                 request.voter_count = Some(count.parse().or(Err("a region has 1, 3, 5 or 7 replicas"))?)
             }
             (Name::BalanceBy, kinds) => request.balance_by = Some(balancing(kinds)?),
@@ -313,16 +313,16 @@ fn kinds_of(row: &SettingsRow) -> String {
 fn balancing(value: &str) -> std::result::Result<Balancing, String> {
     let (value, all) = (value.to_lowercase(), Balance::ALL.map(Balance::name));
     let items =
-        input::items(&value).map(|name| if name == "replicas" { Balance::Copies.name() } else { name });
+        input::items(&value).map(|name| if name == "replicas" { Balance::Replicas.name() } else { name });
     let named: Vec<_> = if value == "all" { all.into() } else { items.collect() };
     if value != "none" && (named.is_empty() || !named.iter().all(|name| all.contains(name))) {
-        let kinds = all.join(", ").replace(Balance::Copies.name(), "replicas");
+        let kinds = all.join(", ").replace(Balance::Replicas.name(), "replicas");
         return Err(format!("it is not `all`, `none` or a list of {kinds}"));
     }
     Ok(Balancing { kinds: all.into_iter().filter(|name| named.contains(name)).map(str::to_owned).collect() })
 }
 
-/// Returns further lines about a number of copies that is risky, or that the cluster cannot have.
+/// Returns further lines about a number of replicas that is risky, or that the cluster cannot have.
 fn warning(request: &ChangeSettings, status: &ClusterStatusResponse) -> String {
     let store_count = status.stores.len() as u64;
     match request.voter_count.map(u64::from) {
@@ -357,13 +357,13 @@ mod tests {
     #[test]
     fn replicas_is_sent_and_stored_as_copies() {
         for word in ["replicas", "copies"] {
-            assert_eq!(<Name as clap::ValueEnum>::from_str(word, false), Ok(Name::Copies));
+            assert_eq!(<Name as clap::ValueEnum>::from_str(word, false), Ok(Name::Replicas));
             assert_eq!(balancing(&format!("load,{word}")).unwrap().kinds, ["copies", "load"]);
         }
         let mut row =
             SettingsRow { voter_count: 5, changed: vec![Default::default()], ..SettingsRow::default() };
         (row.changed[0].setting, row.changed[0].author) = ("copies".to_owned(), "ada".to_owned());
-        let line = Name::Copies.line(&row);
+        let line = Name::Replicas.line(&row);
         assert_eq!((line.text, line.by.as_deref()), ("replicas", Some("ada")));
         assert_eq!(json!(line)["name"], "copies");
         assert_eq!(values(&row)["copies"], "5");

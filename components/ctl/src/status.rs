@@ -87,10 +87,12 @@ pub(crate) async fn answer(context: &Context, status: &ClusterStatusResponse) ->
         Some(count) => format!("{} running: sheaf op list. ", units::counted(count, "operation")),
     };
     let regions = units::counted(status.region_count, "region");
-    let copies = units::counted(status.copies_wanted.into(), "replica");
+    let replicas = units::counted(status.copies_wanted.into(), "replica");
     let zones = if zones::are_labelled(status) { "" } else { "No store has a zone. " };
-    let totals =
-        format!("{regions}, {copies} configured for each. {zones}{running}Cluster {}.", settings.cluster_id);
+    let totals = format!(
+        "{regions}, {replicas} configured for each. {zones}{running}Cluster {}.",
+        settings.cluster_id
+    );
     let remarks = status
         .warnings
         .iter()

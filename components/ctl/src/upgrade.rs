@@ -18,7 +18,7 @@ use crate::{
     context::Admin,
     output::{Answer, Reading},
     print_line,
-    restart::Copies,
+    restart::Replicas,
     settle::SETTLE_MAX,
     table::{
         Cell,
@@ -80,8 +80,8 @@ pub(crate) async fn run(verb: Verb) -> Result<Code> {
 }
 
 pub(crate) async fn status(context: &Context) -> Result<Answer> {
-    let copies = Copies::fetch(context).await?;
-    let versions = Versions::fetch(context, &copies.status).await;
+    let replicas = Replicas::fetch(context).await?;
+    let versions = Versions::fetch(context, &replicas.status).await;
     let row = |store: &StoreVersions| {
         let (min, max) = (store.cluster_version_min, store.cluster_version_max);
         [
@@ -91,7 +91,7 @@ pub(crate) async fn status(context: &Context) -> Result<Answer> {
             store.commit.clone().map(Cell::from).into(),
             if min == max { min.to_string() } else { format!("{min} to {max}") }.into(),
             Cell::count(store.data_format.into()),
-            Cell::count(copies.behind_count(store.id)),
+            Cell::count(replicas.behind_count(store.id)),
         ]
     };
     let columns = [
@@ -103,7 +103,7 @@ pub(crate) async fn status(context: &Context) -> Result<Answer> {
         Right("FORMAT"),
         Right("REGIONS BEHIND"),
     ];
-    let next = versions.next_step(&copies);
+    let next = versions.next_step(&replicas);
     let mut data = json!({
         "cluster_version": versions.active,
         "target_version": versions.target,
@@ -113,13 +113,13 @@ pub(crate) async fn status(context: &Context) -> Result<Answer> {
         "next": next,
     });
     for (at, store) in versions.stores.iter().enumerate() {
-        data["stores"][at]["regions_behind"] = copies.behind_count(store.id).into();
+        data["stores"][at]["regions_behind"] = replicas.behind_count(store.id).into();
     }
     Ok(Answer::new("sheaf.upgrade.status/v1", data, versions.summary())
         .table("stores", Table::new(columns, versions.stores.iter().map(row)))
-        .dated(&copies.status)
+        .dated(&replicas.status)
         .foot(next)
-        .code_if(copies.status.is_from_memory, Code::Partial))
+        .code_if(replicas.status.is_from_memory, Code::Partial))
 }
 
 async fn finalize(changing: &Changing, waiting: &WaitFlags) -> Result<Code> {
@@ -235,7 +235,7 @@ impl Versions {
     }
 
     /// Returns the operator's next step. It names a store to restart only when no region is behind.
-    fn next_step(&self, copies: &Copies) -> Option<String> {
+    fn next_step(&self, replicas: &Replicas) -> Option<String> {
         if self.active == self.newest {
             return None;
         }
@@ -253,8 +253,8 @@ impl Versions {
                 }
             });
         };
-        let behind = self.ids(|store| copies.behind_count(store.id) > 0);
-        Some(match copies.obstacle(id) {
+        let behind = self.ids(|store| replicas.behind_count(store.id) > 0);
+        Some(match replicas.obstacle(id) {
             _ if !behind.is_empty() => format!("Wait: regions are behind on {}.", units::stores(&behind)),
             None => format!("Restart store {id} with the new binary. Then: sheaf upgrade status"),
             Some(obstacle) => format!("Store {id} is next, but {obstacle}."),

@@ -26,7 +26,7 @@ const RECOVERY: &str = "If one cannot start: sheaf recover plan for a lost disk,
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Verdict {
-    /// Every region can be read and written and has all its copies, and no store has a fault or is overloaded.
+    /// Every region can be read and written and has all its replicas, and no store has a fault or is overloaded.
     Healthy,
     /// Every region can be read and written.
     Degraded,
@@ -212,7 +212,7 @@ pub(crate) fn refused_percent(period: &Period) -> Option<f64> {
     (refused >= OVERLOAD_PER_SECOND_MIN && share >= OVERLOAD_SHARE_MIN).then_some(100.0 * share)
 }
 
-/// Returns the number of stores whose loss no region would notice, in a cluster whose regions have all their copies.
+/// Returns the number of stores whose loss no region would notice, in a cluster whose regions have all their replicas.
 pub(crate) fn stores_that_may_fail(status: &ClusterStatusResponse) -> usize {
     let spare = |voter_count: usize| voter_count.saturating_sub(1) / 2;
     let live = status.stores.iter().filter(|store| store.is_alive).count();

@@ -42,7 +42,7 @@ pub use crate::core::{
     bootstrapping::Bootstrapping,
     division::Division,
     limits,
-    need::{has_live_majority, live_copy_count},
+    need::{has_live_majority, live_replica_count},
     request::{
         AllocateIds, AllocateTimestamps, Answer, Call, CancelOperation, ChangeSettings, FinalizeUpgrade,
         FindRegion, GetAllStores, GetCluster, GetRestores, GetStore, LeaderAnswer, LeaderCall,

@@ -93,7 +93,7 @@ pub struct Totals {
     pub divisions: u64,
     /// Finished calls that scatter regions.
     pub scatters: u64,
-    /// Comparisons of copies that an operator has seen end soundly.
+    /// Comparisons of replicas that an operator has seen end soundly.
     pub verifications: u64,
     /// Upgrades that have reached every store.
     pub upgrades: u64,

@@ -41,7 +41,7 @@ pub struct Scene {
     /// The last call of [`Scene::call`].
     asked: Option<CallId>,
     answer: Option<AnswerBody>,
-    /// True if a store has answered a backup since the last look at the copies.
+    /// True if a store has answered a backup since the last look at the replicas.
     has_backup_call: bool,
 }
 

@@ -70,7 +70,7 @@ fn of_peer(
     let has_begun =
         |store: &Store| store.damaged_peers().iter().any(|it| it.region_id == peer.id && it.is_quarantined);
     let is_quarantined = peer.is_quarantined && world.store(host).is_some_and(has_begun);
-    // Damage shows in the end, when all copies have to be equal.
+    // Damage shows in the end, when all replicas have to be equal.
     let is_compared = world.is_calm() || !world.has_had_any_damage();
     PeerStatus {
         region_id: peer.id,

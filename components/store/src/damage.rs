@@ -43,7 +43,7 @@ pub(crate) enum Cause<'a> {
     /// The peer lacks a row or an entry without which it cannot reach the state of the other peers. The store ends.
     Peer { doing: &'a str, error: &'a dyn Display },
     /// A read for a client, a count or a snapshot has failed. The store hands over its leaderships, so that sound
-    /// copies serve, and tells placement.
+    /// replicas serve, and tells placement.
     Read(&'a kv::Error),
     /// A read of a region's past has failed: of its earlier ranges, or of a removed peer's data. The store does without.
     Past { doing: &'a str, error: &'a dyn Display },

@@ -3,7 +3,7 @@
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Balance {
     /// Stores get their shares of the peers.
-    Copies,
+    Replicas,
     /// Shares follow the sizes of disks and regions, and peers leave a disk that runs out of room.
     Space,
     /// Stores lead equally many regions.
@@ -24,13 +24,13 @@ pub struct Balancing {
 
 impl Balance {
     pub const ALL: [Balance; 6] =
-        [Balance::Copies, Balance::Space, Balance::Leaders, Balance::Load, Balance::Splits, Balance::Speed];
+        [Balance::Replicas, Balance::Space, Balance::Leaders, Balance::Load, Balance::Splits, Balance::Speed];
 
     /// Returns the name on disk, on the wire and on the command line.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
-            Balance::Copies => "copies",
+            Balance::Replicas => "copies",
             Balance::Space => "space",
             Balance::Leaders => "leaders",
             Balance::Load => "load",

@@ -82,7 +82,7 @@ impl Reason {
         Reason::ALL.into_iter().find(|reason| reason.name() == name)
     }
 
-    /// Returns whether the store follows as well as any other, so that its copies count.
+    /// Returns whether the store follows as well as any other, so that its replicas count.
     #[must_use]
     pub fn is_harmless(self) -> bool {
         Fault::of(self).is_none()
@@ -153,7 +153,7 @@ impl Unfitness {
     }
 }
 
-/// The state of a store whose copies do not count.
+/// The state of a store whose replicas do not count.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
     /// It serves, but not for long.

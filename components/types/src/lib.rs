@@ -14,7 +14,6 @@ pub mod batch;
 mod chain;
 mod command;
 mod configuration;
-mod copies;
 mod entry;
 pub mod feed;
 mod fitness;
@@ -33,6 +32,7 @@ mod range_map;
 mod range_set;
 mod recovery;
 mod region;
+mod replicas;
 mod report;
 mod route;
 mod scrub;
@@ -55,7 +55,6 @@ pub use command::{
     Scan, SessionRefusal, SessionStamp, SizeEffect,
 };
 pub use configuration::{Configuration, ConfigurationChange, ConfigurationError};
-pub use copies::{Copies, CopyFacts, Objection, has_majority};
 pub use entry::{Entry, EntryKind, HardState, LogPosition};
 pub use fitness::{Fault, Reason, Unfitness};
 pub use goal::Goal;
@@ -74,6 +73,7 @@ pub use recovery::{PeerSurvey, PlacementSurvey, RecoveryOrder, RecoveryPlan, Sto
 pub use region::{
     Epoch, PastEnd, Peer, PeerIdentity, PeerRole, Region, RegionSize, Split, SplitChild, SplitTrace,
 };
+pub use replicas::{Objection, ReplicaFacts, ReplicaSet, has_majority};
 pub use report::LeaderReport;
 pub use route::RegionRoute;
 pub use scrub::{DamagedPeer, Digest, DigestCommand, Soundness};

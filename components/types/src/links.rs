@@ -3,7 +3,7 @@
 //! Stores forward nothing, and followers do not talk to each other. So such a quorum is one voter, and enough voters to which it has
 //! working links. A link must work in both directions: entries go one way, and their acknowledgements the other.
 
-use crate::{Copies, CopyFacts, Objection, PeerIdentity, PeerRole, StoreId, has_majority};
+use crate::{Objection, PeerIdentity, PeerRole, ReplicaFacts, ReplicaSet, StoreId, has_majority};
 
 /// The links between stores.
 pub struct Links<F> {
@@ -34,21 +34,25 @@ impl<F: Fn(StoreId, StoreId) -> bool> Links<F> {
     }
 
     /// Returns whether the replicas that count have such a quorum without the one on a store.
-    pub fn can_spare(&self, copies: &Copies<'_, impl Fn(&PeerIdentity) -> CopyFacts>, gone: StoreId) -> bool {
-        self.has_quorum(copies.peers, |peer| peer.store_id != gone && copies.counts(peer))
+    pub fn can_spare(
+        &self,
+        replicas: &ReplicaSet<'_, impl Fn(&PeerIdentity) -> ReplicaFacts>,
+        gone: StoreId,
+    ) -> bool {
+        self.has_quorum(replicas.peers, |peer| peer.store_id != gone && replicas.counts(peer))
     }
 
     /// Checks that a region has such a quorum after it has gone to these peers. A new voter is up to date by then.
     pub fn check_change(
         &self,
-        copies: &Copies<'_, impl Fn(&PeerIdentity) -> CopyFacts>,
+        replicas: &ReplicaSet<'_, impl Fn(&PeerIdentity) -> ReplicaFacts>,
         goal: &[PeerIdentity],
     ) -> Result<(), Objection> {
         let acknowledges = |peer: &PeerIdentity| {
-            let is_new = copies.peers.iter().all(|old| old.id != peer.id || old.role == PeerRole::Learner);
-            is_new || matches!((copies.facts)(peer), CopyFacts { is_heard: true, is_current: true, .. })
+            let is_new = replicas.peers.iter().all(|old| old.id != peer.id || old.role == PeerRole::Learner);
+            is_new || matches!((replicas.facts)(peer), ReplicaFacts { is_heard: true, is_current: true, .. })
         };
-        // `Copies` objects to a lack that the links are not to blame for.
+        // `ReplicaSet` objects to a lack that the links are not to blame for.
         let is_disconnected = has_majority(goal, acknowledges) && !self.has_quorum(goal, acknowledges);
         if is_disconnected { Err(Objection::Disconnected) } else { Ok(()) }
     }

@@ -22,9 +22,9 @@ pub struct Pin {
 pub enum PinKind {
     /// A region goes on beginning at this region's first key.
     Split,
-    /// The copies stay on their stores.
-    Copies,
-    /// One store keeps its copy, and leads whenever it can.
+    /// The replicas stay on their stores.
+    Replicas,
+    /// One store keeps its replica, and leads whenever it can.
     Leader,
 }
 
@@ -53,7 +53,7 @@ impl Pin {
     /// Returns whether balancing must leave the region's replica on this store, if it has one there.
     #[must_use]
     pub fn holds_replica_on(&self, id: StoreId) -> bool {
-        self.kind == PinKind::Copies || self.store_id == Some(id)
+        self.kind == PinKind::Replicas || self.store_id == Some(id)
     }
 
     /// Returns false if it names a store on which none of these peers votes.
@@ -67,7 +67,7 @@ impl Pin {
     /// that the added ones go first. Once the number is as it was, the pin holds the voters that the region then has.
     pub fn follow(&mut self, old: &[PeerIdentity], new: &[PeerIdentity]) {
         let is_voter = |peer: &&PeerIdentity| peer.role != PeerRole::Learner;
-        if self.kind == PinKind::Copies && self.original_stores.is_empty() {
+        if self.kind == PinKind::Replicas && self.original_stores.is_empty() {
             self.original_stores = old.iter().filter(is_voter).map(|peer| peer.store_id).collect();
         }
         if new.iter().filter(is_voter).count() <= self.original_stores.len() {
@@ -88,14 +88,14 @@ impl Pin {
 }
 
 impl PinKind {
-    pub const ALL: [PinKind; 3] = [PinKind::Split, PinKind::Copies, PinKind::Leader];
+    pub const ALL: [PinKind; 3] = [PinKind::Split, PinKind::Replicas, PinKind::Leader];
 
     /// Returns the name in JSON. Messages use `Display`.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
             PinKind::Split => "split",
-            PinKind::Copies => "copies",
+            PinKind::Replicas => "copies",
             PinKind::Leader => "leader",
         }
     }
@@ -103,7 +103,7 @@ impl PinKind {
 
 impl fmt::Display for PinKind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(if *self == PinKind::Copies { "replicas" } else { self.name() })
+        f.write_str(if *self == PinKind::Replicas { "replicas" } else { self.name() })
     }
 }
 

@@ -63,7 +63,7 @@ pub struct RecoveryPlan {
     pub lost_stores: Vec<StoreId>,
     /// The placement group first, then in the order of keys.
     pub regions: Vec<StrandedRegion>,
-    /// Keys without a current copy on any survivor. They begin again, empty.
+    /// Keys without a current replica on any survivor. They begin again, empty.
     pub lost_ranges: Vec<KeyRange>,
 }
 

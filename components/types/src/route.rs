@@ -1,7 +1,8 @@
 //! The route to a region.
 
 use crate::{
-    Copies, CopyFacts, Epoch, PeerId, PeerIdentity, Pin, Ranged, Region, RegionSize, Soundness, StoreId,
+    Epoch, PeerId, PeerIdentity, Pin, Ranged, Region, RegionSize, ReplicaFacts, ReplicaSet, Soundness,
+    StoreId,
 };
 
 /// A region with what a client needs to reach it.
@@ -36,17 +37,17 @@ impl RegionRoute {
         self.leader.or(self.stand_in)
     }
 
-    /// Returns the copies as their leader and the scrub have reported them. `is_heard` judges their stores.
-    pub fn copies(
+    /// Returns the replicas as their leader and the scrub have reported them. `is_heard` judges their stores.
+    pub fn replicas(
         &self,
         is_heard: impl Fn(StoreId) -> bool,
-    ) -> Copies<'_, impl Fn(&PeerIdentity) -> CopyFacts> {
-        let facts = move |peer: &PeerIdentity| CopyFacts {
+    ) -> ReplicaSet<'_, impl Fn(&PeerIdentity) -> ReplicaFacts> {
+        let facts = move |peer: &PeerIdentity| ReplicaFacts {
             is_heard: is_heard(peer.store_id) && !self.down_peers.contains(&peer.id),
             is_current: !self.pending_peers.contains(&peer.id),
             is_whole: !self.soundness.damaged_peers.contains(&peer.id),
         };
-        Copies { peers: &self.region.peers, is_disputed: self.soundness.is_disputed, facts }
+        ReplicaSet { peers: &self.region.peers, is_disputed: self.soundness.is_disputed, facts }
     }
 
     /// Returns whether the route has a leader, and this epoch or a newer one.

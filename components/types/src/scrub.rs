@@ -1,4 +1,4 @@
-//! The comparison of a region's copies (`docs/internals/scrub.md`).
+//! The comparison of a region's replicas (`docs/internals/scrub.md`).
 
 use crate::{Index, PeerId, RegionId, StoreId, WallTime};
 
@@ -42,10 +42,10 @@ pub struct DamagedPeer {
     pub is_quarantined: bool,
 }
 
-/// Placement's knowledge of a region's copies.
+/// Placement's knowledge of a region's replicas.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Soundness {
-    /// The last time at which all copies were equal. Zero: they were never compared.
+    /// The last time at which all replicas were equal. Zero: they were never compared.
     pub verified: WallTime,
     /// True if the last comparison has found a difference.
     pub is_disputed: bool,

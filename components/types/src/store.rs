@@ -224,7 +224,7 @@ impl ClusterSettings {
         Balancing::of(|kind| self.balance_by.has(kind) && (self.is_balancing || kind == Balance::Speed))
     }
 
-    /// Returns the time in which the copies of all regions are compared once; `None` if they never are.
+    /// Returns the time in which the replicas of all regions are compared once; `None` if they never are.
     #[must_use]
     pub fn scrub_every(&self) -> Option<Duration> {
         let time = self.scrub_every.unwrap_or(Duration::from_hours(7 * 24));

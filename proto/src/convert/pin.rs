@@ -9,7 +9,7 @@ use crate::placement as wire;
 
 messages! { Pin => wire::Pin { kind, store_id, until as until_millis, author, original_stores as original_store_ids } }
 
-enums! { PinKind => wire::PinKind { Split as Split, Copies as Copies, Leader as Leader } }
+enums! { PinKind => wire::PinKind { Split as Split, Replicas as Copies, Leader as Leader } }
 
 impl Field<wire::PinTime> for PinTime {
     fn into_wire(self) -> wire::PinTime {

@@ -29,9 +29,9 @@ pub(crate) struct ClusterSummary {
     pub(crate) cluster: ClusterStatus,
     pub(crate) stores: Stores,
     pub(crate) health: Health,
-    /// True if this store does not remember all regions, and has counted those of which it has a copy.
+    /// True if this store does not remember all regions, and has counted those of which it has a replica.
     pub(crate) has_only_own_regions: bool,
-    pub(crate) copies_wanted: usize,
+    pub(crate) replicas_wanted: usize,
     /// Problems for the operator, one sentence each.
     pub(crate) warnings: Vec<String>,
 }
@@ -80,13 +80,13 @@ pub(crate) async fn cluster_status(
         let leader = cluster.placement_leader.and_then(|id| group.find_peer_on(id));
         health.add(&route_of(group.clone(), leader), &conditions);
     }
-    let (warnings, copies_wanted) = (stores.warnings(), conditions.copies_wanted);
-    Ok(ClusterSummary { cluster, stores, health, has_only_own_regions, copies_wanted, warnings })
+    let (warnings, replicas_wanted) = (stores.warnings(), conditions.replicas_wanted);
+    Ok(ClusterSummary { cluster, stores, health, has_only_own_regions, replicas_wanted, warnings })
 }
 
-/// Returns the number of copies that a region should have. `--single` chooses one, until another store joins: after that, a
+/// Returns the number of replicas that a region should have. `--single` chooses one, until another store joins: after that, a
 /// store that is alone is what a disaster has left.
-pub(super) fn copies_wanted(state: &State, running: &Running, voter_count: u32) -> usize {
+pub(super) fn replicas_wanted(state: &State, running: &Running, voter_count: u32) -> usize {
     // The book forgets lost stores, but their peers have changed the epoch of the placement group for good.
     let group = running.store.region(RegionId::PLACEMENT).and_then(|here| here.region);
     let has_been_alone =
@@ -142,7 +142,7 @@ impl Stores {
             }
             (status.record.id, store)
         });
-        Conditions { live: live.collect(), copies_wanted: copies_wanted(state, running, voter_count) }
+        Conditions { live: live.collect(), replicas_wanted: replicas_wanted(state, running, voter_count) }
     }
 
     fn warnings(&self) -> Vec<String> {

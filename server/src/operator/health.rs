@@ -15,7 +15,7 @@ pub(crate) struct Health {
     pub(crate) verified_count: u64,
     problem_counts: BTreeMap<Problem, u64>,
     pub(crate) placement_group_problems: Vec<Problem>,
-    pub(crate) copy_count_min: Option<usize>,
+    pub(crate) replica_count_min: Option<usize>,
     /// The zones without which a region has no majority.
     pub(crate) vital_zones: BTreeSet<String>,
     pub(crate) vital_machines: BTreeSet<String>,
@@ -24,7 +24,7 @@ pub(crate) struct Health {
     pub(crate) largest: Option<RegionRoute>,
 }
 
-/// The regions with a copy on one store.
+/// The regions with a replica on one store.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Share {
     pub(crate) region_count: u64,
@@ -37,8 +37,9 @@ pub(crate) struct Share {
 impl Health {
     /// Counts a region, or notes the problems of the placement group. Returns its problems.
     pub(super) fn add(&mut self, route: &RegionRoute, conditions: &Conditions) -> Vec<Problem> {
-        let RegionHealth { problems, copy_count } = conditions.judge(route);
-        self.copy_count_min = Some(self.copy_count_min.map_or(copy_count, |least| least.min(copy_count)));
+        let RegionHealth { problems, replica_count } = conditions.judge(route);
+        self.replica_count_min =
+            Some(self.replica_count_min.map_or(replica_count, |least| least.min(replica_count)));
         add_vital(&mut self.vital_zones, route, conditions, |store| &store.zone);
         add_vital(&mut self.vital_machines, route, conditions, |store| &store.machine);
         if route.region.id == RegionId::PLACEMENT {
@@ -78,7 +79,8 @@ fn add_vital(
 ) {
     let find_place = |id| conditions.live.get(&id).map(place_of);
     for place in route.region.peers.iter().filter_map(|peer| find_place(peer.store_id)) {
-        if !vital.contains(place) && !conditions.copies(route).can_spare(|id| find_place(id) == Some(place)) {
+        if !vital.contains(place) && !conditions.replicas(route).can_spare(|id| find_place(id) == Some(place))
+        {
             vital.insert(place.clone());
         }
     }
@@ -103,7 +105,7 @@ pub(super) mod tests {
     pub(in crate::operator) fn conditions(stores: impl IntoIterator<Item = (u64, LiveStore)>) -> Conditions {
         Conditions {
             live: stores.into_iter().map(|(id, store)| (StoreId(id), store)).collect(),
-            copies_wanted: 3,
+            replicas_wanted: 3,
         }
     }
 
@@ -126,7 +128,7 @@ pub(super) mod tests {
             for (unfit, cell) in [(&[3][..], row[1]), (&[1, 2, 3], row[2])] {
                 let worst = match with(reason, unfit).judge(&route(2, &[1, 2, 3])).problems.first() {
                     None => "Healthy",
-                    Some(FewCopies) => "Degraded: `few-copies`",
+                    Some(FewReplicas) => "Degraded: `few-copies`",
                     Some(NoWrites) => "UNAVAILABLE: `no-writes`",
                     Some(NoReads) => "UNAVAILABLE: `no-reads`",
                     Some(other @ (NoMajority | NoLeader | Damaged | Behind)) => {
@@ -141,11 +143,11 @@ pub(super) mod tests {
     #[test]
     fn writes_need_the_leader_and_a_majority_and_placement_may_use_the_reserve() {
         let problems = |reason, unfit: &[u64], id| with(reason, unfit).judge(&route(id, &[1, 2, 3])).problems;
-        assert_eq!(problems(Reason::DiskFull, &[1], 2), [NoWrites, FewCopies]);
-        assert_eq!(problems(Reason::DiskFull, &[2, 3], 2), [NoWrites, FewCopies]);
-        assert_eq!(problems(Reason::DiskFull, &[1, 2, 3], 1), [FewCopies]);
-        assert_eq!(problems(Reason::LogStuck, &[2, 3], 1), [NoWrites, FewCopies]);
-        assert_eq!(problems(Reason::Damaged, &[2, 3], 2), [FewCopies], "the leader reads");
+        assert_eq!(problems(Reason::DiskFull, &[1], 2), [NoWrites, FewReplicas]);
+        assert_eq!(problems(Reason::DiskFull, &[2, 3], 2), [NoWrites, FewReplicas]);
+        assert_eq!(problems(Reason::DiskFull, &[1, 2, 3], 1), [FewReplicas]);
+        assert_eq!(problems(Reason::LogStuck, &[2, 3], 1), [NoWrites, FewReplicas]);
+        assert_eq!(problems(Reason::Damaged, &[2, 3], 2), [FewReplicas], "the leader reads");
     }
 
     #[test]
@@ -167,36 +169,42 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn a_dead_store_leads_nothing_and_has_no_copy() {
+    fn a_dead_store_leads_nothing_and_has_no_replica() {
         let problems = |live: &[u64]| {
             conditions(live.iter().map(|id| (*id, LiveStore::default())))
                 .judge(&route(2, &[1, 2, 3]))
                 .problems
         };
         assert_eq!(problems(&[1, 2, 3]), []);
-        assert_eq!(problems(&[1, 2]), [FewCopies]);
-        assert_eq!(problems(&[2, 3]), [NoLeader, FewCopies]);
-        assert_eq!(problems(&[1]), [NoMajority, NoLeader, FewCopies], "a leader alone cannot commit");
+        assert_eq!(problems(&[1, 2]), [FewReplicas]);
+        assert_eq!(problems(&[2, 3]), [NoLeader, FewReplicas]);
+        assert_eq!(problems(&[1]), [NoMajority, NoLeader, FewReplicas], "a leader alone cannot commit");
     }
 
     #[test]
     fn three_of_five_voters_are_too_few() {
         let problems = with(Reason::Resigned, &[]).judge(&route(1, &[1, 2, 3, 4, 5])).problems;
-        assert_eq!(problems, [FewCopies], "no further store may fail");
+        assert_eq!(problems, [FewReplicas], "no further store may fail");
     }
 
     #[test]
-    fn a_copy_that_is_behind_unheard_damaged_or_on_a_doubted_store_does_not_count() {
+    fn a_replica_that_is_behind_unheard_damaged_or_on_a_doubted_store_does_not_count() {
         let (mut all, whole) = (with(Reason::Resigned, &[]), route(2, &[1, 2, 3]));
         let behind = RegionRoute { pending_peers: vec![PeerId(12)], ..whole.clone() };
-        assert_eq!(all.judge(&behind), RegionHealth { problems: vec![FewCopies, Behind], copy_count: 2 });
+        assert_eq!(
+            all.judge(&behind),
+            RegionHealth { problems: vec![FewReplicas, Behind], replica_count: 2 }
+        );
         let both = RegionRoute { down_peers: vec![PeerId(13)], ..behind };
-        assert_eq!(all.judge(&both).problems, [NoWrites, FewCopies, Behind]);
+        assert_eq!(all.judge(&both).problems, [NoWrites, FewReplicas, Behind]);
         let mut damaged = whole.clone();
         damaged.soundness.damaged_peers.push(PeerId(12));
-        assert_eq!(all.judge(&damaged), RegionHealth { problems: vec![Damaged, FewCopies], copy_count: 2 });
+        assert_eq!(
+            all.judge(&damaged),
+            RegionHealth { problems: vec![Damaged, FewReplicas], replica_count: 2 }
+        );
         all.live.insert(StoreId(3), LiveStore { is_doubted: true, ..LiveStore::default() });
-        assert_eq!(all.judge(&whole).problems, [FewCopies]);
+        assert_eq!(all.judge(&whole).problems, [FewReplicas]);
     }
 
     #[test]

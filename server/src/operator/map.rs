@@ -1,4 +1,4 @@
-//! The map of a cluster: the copies of its regions by keys and stores, in a bounded number of columns.
+//! The map of a cluster: the replicas of its regions by keys and stores, in a bounded number of columns.
 
 use std::collections::BTreeMap;
 
@@ -132,8 +132,8 @@ fn state_of(
             CopyState::Unavailable
         }
         _ if peer.role == PeerRole::Learner => CopyState::Copying,
-        _ if !conditions.copies(route).counts(peer) => CopyState::Faulty,
-        Some(Problem::Damaged | Problem::FewCopies) => CopyState::FewCopies,
+        _ if !conditions.replicas(route).counts(peer) => CopyState::Faulty,
+        Some(Problem::Damaged | Problem::FewReplicas) => CopyState::FewCopies,
         Some(Problem::Behind) | None => CopyState::Sound,
     }
 }

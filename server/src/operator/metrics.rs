@@ -6,7 +6,7 @@ use telemetry::names;
 use types::{ClusterSettings, StoreState, WallTime};
 
 use super::{
-    cluster::{copies_wanted, live_store},
+    cluster::{live_store, replicas_wanted},
     health::{Conditions, Problem},
     route_of,
 };
@@ -74,7 +74,7 @@ fn set_health(state: &State, running: &Running, regions: &[RegionStatus]) {
         live: live
             .map(|record| (record.id, live_store(record, running.ident.store_id, &condition)))
             .collect(),
-        copies_wanted: copies_wanted(state, running, state.access.settings.borrow().voter_count),
+        replicas_wanted: replicas_wanted(state, running, state.access.settings.borrow().voter_count),
     };
     let routes =
         regions.iter().filter_map(|here| Some(route_of(here.region.as_deref()?.clone(), here.leader)));
@@ -82,7 +82,7 @@ fn set_health(state: &State, running: &Running, regions: &[RegionStatus]) {
     for (name, problem) in [
         (names::STORE_WITHOUT_MAJORITY, Problem::NoMajority),
         (names::STORE_WITHOUT_WRITES, Problem::NoWrites),
-        (names::STORE_FEW_COPIES, Problem::FewCopies),
+        (names::STORE_FEW_COPIES, Problem::FewReplicas),
     ] {
         gauge!(name).set(problems.iter().filter(|found| **found == problem).count() as f64);
     }

@@ -35,7 +35,7 @@ pub(crate) async fn list_operations<E>(
         answer => (answer.map_err(error_of)?, false),
     };
     let drains = drains::list(running, placement_group, error_of).await;
-    // A store without a peer of the placement group cannot count the copies that are left.
+    // A store without a peer of the placement group cannot count the replicas that are left.
     let mut drains = if is_from_memory { drains.unwrap_or_default() } else { drains? };
     of_regions.retain(|OperationStatus { operation, state, .. }| {
         filter.passes(operation.id, Some(operation.region_id), *state == OperationState::Running)

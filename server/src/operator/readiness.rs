@@ -44,7 +44,7 @@ async fn has_caught_up(state: &State, running: &Running) -> bool {
     let visited = visit_regions(running, |route| {
         let own = route.region.find_peer_on(running.ident.store_id).filter(|it| it.role != PeerRole::Learner);
         is_current &=
-            own.as_ref().map(route.copies(|_| true).facts).is_none_or(|it| it.is_heard && it.is_current);
+            own.as_ref().map(route.replicas(|_| true).facts).is_none_or(|it| it.is_heard && it.is_current);
         is_current &= own.is_none_or(|own| !lacks_link(own.store_id, &route, &conditions.links()));
     });
     visited.await.is_ok() && is_current
@@ -53,17 +53,17 @@ async fn has_caught_up(state: &State, running: &Running) -> bool {
 /// Returns whether a region cannot spare some store, but could if all links of this one worked. A store that the leader does not
 /// reach either may be down, which is not this one's fault.
 fn lacks_link(own: StoreId, route: &RegionRoute, links: &Links<impl Fn(StoreId, StoreId) -> bool>) -> bool {
-    let copies =
-        route.copies(|id| id == own || route.leader.is_some_and(|leader| links.connect(leader.store_id, id)));
+    let replicas = route
+        .replicas(|id| id == own || route.leader.is_some_and(|leader| links.connect(leader.store_id, id)));
     let fixed = Links {
         reports_broken: |one: StoreId, other: StoreId| {
             one != own && other != own && !links.connect(one, other)
         },
     };
-    copies
+    replicas
         .peers
         .iter()
-        .any(|peer| !links.can_spare(&copies, peer.store_id) && fixed.can_spare(&copies, peer.store_id))
+        .any(|peer| !links.can_spare(&replicas, peer.store_id) && fixed.can_spare(&replicas, peer.store_id))
 }
 
 /// Returns false also if the store only remembers a leader: that one is suspected, or has lost its majority.

@@ -18,7 +18,7 @@ pub(crate) struct RegionFilter {
     pub(crate) range: KeyRange,
     /// The most regions that placement returns; zero: as many as it can.
     pub(crate) limit: u32,
-    /// Only regions with a copy on this store.
+    /// Only regions with a replica on this store.
     pub(crate) store_id: Option<StoreId>,
     /// True if this store answers from its own regions, without placement.
     pub(crate) has_only_own: bool,
@@ -86,7 +86,7 @@ pub(crate) async fn visit_regions(
     }
 }
 
-/// Returns the regions of a range that have a copy on this store, in the order of their keys.
+/// Returns the regions of a range that have a replica on this store, in the order of their keys.
 pub(crate) fn own_routes(running: &Running, range: &KeyRange) -> Vec<RegionRoute> {
     let own = running.store.regions().into_iter().filter(|here| here.id != RegionId::PLACEMENT);
     let mut routes: Vec<_> =

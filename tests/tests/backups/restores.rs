@@ -45,7 +45,7 @@ async fn three_stores_are_restored_to_one_and_to_five() -> Result<()> {
             matches!(ttls, (Ttl::Left(one), Ttl::Left(other)) if one.abs_diff(other) < TIMEOUT / 2 && one <= HOUR),
             "{ttls:?}"
         );
-        // Balancing is off, so only the scatter has moved copies.
+        // Balancing is off, so only the scatter has moved replicas.
         eventually("a copy on every store", TIMEOUT, async || {
             let peers = target
                 .regions()

@@ -153,7 +153,7 @@ async fn exit_codes_tell_failures_apart() -> Result<()> {
         ("sheaf key get nothing".to_owned(), 4),
         ("sheaf store forget 1 --yes".to_owned(), 5),
         ("sheaf region move 2 --from 1 --to 2 --yes".to_owned(), 5),
-        // With three stores and three copies wanted, no store can be emptied.
+        // With three stores and three replicas wanted, no store can be emptied.
         ("sheaf store drain 3 --yes --timeout 2s".to_owned(), 7),
         ("sheaf store drain 3 --undo --yes".to_owned(), 0),
     ] {

@@ -497,7 +497,7 @@ async fn one_store_that_waits_for_others_is_degraded() -> Result<()> {
 }
 
 #[tokio::test]
-async fn one_copy_is_healthy_by_choice_but_not_after_a_recovery() -> Result<()> {
+async fn one_replica_is_healthy_by_choice_but_not_after_a_recovery() -> Result<()> {
     let (folder, first) = (tempfile::tempdir()?, tests::free_address()?);
     let says = async |line: &str, code, text| prints(&format!("{line} --addr {first}"), code, text).await;
     let _first = start(folder.path(), &first, &[])?;

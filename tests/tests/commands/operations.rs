@@ -126,7 +126,7 @@ async fn a_move_and_a_drain_show_their_progress_and_outlast_ctrl_c() -> Result<(
     cluster.split_at(&["m".to_owned()]).await?;
     let fourth = cluster.add_store()?;
     assert_eq!(cluster.store_id(fourth).await?, 4);
-    // The copy of this region on store 3 can move to store 2. All others can only move to store 4, whose disk hangs.
+    // The replica of this region on store 3 can move to store 2. All others can only move to store 4, whose disk hangs.
     let movable = cluster.json("region find z", 0).await?["id"].as_u64().context("an id")?;
     cluster.ended(cluster.move_peers(movable, &[1, 3, 4]).await?).await?;
     cluster.transfer_leader(movable, cluster.find_store(1).await?).await?;

@@ -1,4 +1,4 @@
-//! Bits flip in tables and blob files. No client gets a wrong value, and the copies are rebuilt without a command.
+//! Bits flip in tables and blob files. No client gets a wrong value, and the replicas are rebuilt without a command.
 
 use std::{
     fs::{self, File},
@@ -142,7 +142,7 @@ async fn a_store_goes_on_after_a_compaction_has_met_a_bad_block() -> Result<()> 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_read_meets_a_bad_blob_and_a_sound_copy_serves() -> Result<()> {
+async fn a_read_meets_a_bad_blob_and_a_sound_replica_serves() -> Result<()> {
     let (mut cluster, client, key_count) = filled(3, 64 << 10).await?;
     let damaged = cluster.leader_of(REGION).await?;
     cluster.restart(damaged).await?;
@@ -156,7 +156,7 @@ async fn a_read_meets_a_bad_blob_and_a_sound_copy_serves() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_only_copy_is_never_given_up() -> Result<()> {
+async fn the_only_replica_is_never_given_up() -> Result<()> {
     let (cluster, client, key_count) = filled(1, 64 << 10).await?;
     flip(files(&cluster, 0, "blob")?.first())?;
     cluster.sheaf("setting set scrub_every 10s --yes", 0).await?;
@@ -179,7 +179,7 @@ async fn the_only_copy_is_never_given_up() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn check_names_an_overdue_scrub_until_all_copies_can_be_compared() -> Result<()> {
+async fn check_names_an_overdue_scrub_until_all_replicas_can_be_compared() -> Result<()> {
     let mut cluster = Cluster::start(Options::default()).await?;
     cluster.whole(3).await?;
     cluster.kill(2)?;

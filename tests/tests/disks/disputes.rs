@@ -9,7 +9,7 @@ use super::{
     TIMEOUT,
     damage::await_soundness,
     key,
-    last_copy::{check_values, filled},
+    last_replica::{check_values, filled},
 };
 
 /// Replaces a value in the files of a store that is down.

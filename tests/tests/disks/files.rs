@@ -1,5 +1,5 @@
 //! Every kind of file in a data directory is deleted, emptied, or replaced by an older copy. The store has every acknowledged
-//! write afterwards, or ends and names the file. It is the only one, so no other copy hides a loss.
+//! write afterwards, or ends and names the file. It is the only one, so no other replica hides a loss.
 
 use std::{
     fs,

@@ -43,7 +43,7 @@ async fn a_disk_that_is_full_of_expired_values_takes_writes_again() -> Result<()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_small_disk_gets_a_small_share_and_copies_leave_a_disk_that_fills_up() -> Result<()> {
+async fn a_small_disk_gets_a_small_share_and_replicas_leave_a_disk_that_fills_up() -> Result<()> {
     let mount = "case $DATA_DIR in *5) size=2G;; *) size=4G;; esac; truncate -s $size $DATA_DIR.img && \
                  mkfs.ext4 -qF -m0 $DATA_DIR.img && mount -o loop $DATA_DIR.img $DATA_DIR && exec \"$@\"";
     let launcher = ["unshare", "--mount", "--propagation", "private", "sh", "-c", mount, "sh"]

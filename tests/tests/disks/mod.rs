@@ -4,7 +4,7 @@ mod damage;
 mod disputes;
 mod files;
 mod full;
-mod last_copy;
+mod last_replica;
 mod slow;
 mod space;
 

@@ -18,7 +18,7 @@ fn key(number: u64) -> String {
     format!("{number:02}")
 }
 
-/// Returns a cluster of four stores and eight regions with three copies, so that each pair of stores is the majority of
+/// Returns a cluster of four stores and eight regions with three replicas, so that each pair of stores is the majority of
 /// some region. Each tenth of each region has a key.
 async fn spread_cluster() -> Result<Cluster> {
     let cluster = Cluster::start(Options { stores: STORES, ..Options::default() }).await?;

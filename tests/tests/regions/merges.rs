@@ -23,7 +23,7 @@ async fn an_operator_merges_regions_under_load() -> Result<()> {
 
     let apart = cluster.sheaf(&format!("region merge 2 --with {} --yes", ids[2]), REFUSED).await?;
     ensure!(apart.error.contains("not neighbours"), "{apart:?}");
-    // The first merge has to bring the copies together.
+    // The first merge has to bring the replicas together.
     cluster.sheaf(&format!("region move 2 --from {} --to {spare} --yes", stores[0]), 0).await?;
 
     for id in &ids[1..] {

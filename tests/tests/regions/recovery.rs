@@ -82,7 +82,7 @@ async fn one_store_recovers_a_thousand_regions() -> Result<()> {
     cluster.sheaf("recover verify", 0).await.map(drop)
 }
 
-/// One store fails, it is replaced, and then the other two fail. The first returns with the only copy of placement.
+/// One store fails, it is replaced, and then the other two fail. The first returns with the only replica of placement.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_survivor_that_placement_never_knew_keeps_its_writes_and_its_id() -> Result<()> {
     let mut cluster = Cluster::start(Options::default()).await?;

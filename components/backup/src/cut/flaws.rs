@@ -1,5 +1,5 @@
 //! Corrupt and disputed replicas in a cut. A cut proves that a replica is up to date, not that its data is correct, so it also asks
-//! [`types::Copies`]. A disputed region is still copied, because one wrong value must not stop the backups of all other keys.
+//! [`types::ReplicaSet`]. A disputed region is still copied, because one wrong value must not stop the backups of all other keys.
 
 use types::{KeyRange, RegionRoute};
 
@@ -26,8 +26,8 @@ impl Flaws {
     pub(super) fn drop_corrupt(&self, taken: &mut Reports) {
         let heard: Vec<_> = taken.keys().copied().collect();
         for route in &self.0 {
-            let copies = route.copies(|store_id| heard.contains(&store_id));
-            for peer in route.region.peers.iter().filter(|peer| !copies.may_read(peer)) {
+            let replicas = route.replicas(|store_id| heard.contains(&store_id));
+            for peer in route.region.peers.iter().filter(|peer| !replicas.may_read(peer)) {
                 if let Some(report) = taken.get_mut(&peer.store_id) {
                     report.peers.retain(|it| it.region.find_peer(peer.id).is_none());
                 }
@@ -43,7 +43,7 @@ impl Flaws {
     }
 
     pub(super) fn disputed(&self) -> impl Iterator<Item = &RegionRoute> {
-        self.0.iter().filter(|route| route.copies(|_| true).is_disputed)
+        self.0.iter().filter(|route| route.replicas(|_| true).is_disputed)
     }
 }
 

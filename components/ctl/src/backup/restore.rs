@@ -320,8 +320,8 @@ fn check_room(cluster: &Cluster, restore: &Restore<'_>, facts: &Facts) -> Result
         return Ok(());
     };
     let free_bytes: u64 = disks.iter().map(|disk| types::StoreLoad::from(*disk).room_bytes()).sum();
-    let copy_count = u64::from(cluster.settings.voter_count).min(disks.len() as u64);
-    let Some(room) = free_bytes.checked_div(copy_count).map(|free| free + facts.going.data_bytes) else {
+    let replica_count = u64::from(cluster.settings.voter_count).min(disks.len() as u64);
+    let Some(room) = free_bytes.checked_div(replica_count).map(|free| free + facts.going.data_bytes) else {
         return Ok(());
     };
     let totals = restore.manifest.totals(&restore.options.range);

@@ -79,7 +79,7 @@ pub(crate) struct Finding {
     topic: Topic,
     severity: Severity,
     what: String,
-    /// The number of regions with this problem. Absent: it is not one of their copies or leaders.
+    /// The number of regions with this problem. Absent: it is not one of their replicas or leaders.
     regions: Option<u64>,
     stores: Vec<u64>,
     since: Option<Moment>,
@@ -199,7 +199,7 @@ fn of_zones(status: &ClusterStatusResponse, verdict: Verdict) -> impl Iterator<I
             ..Finding::new((code, Topic::Config, Severity::Wrong), what, next)
         }
     };
-    // While copies are missing, they are the cause, and the zones are not.
+    // While replicas are missing, they are the cause, and the zones are not.
     let vital = zones::vital(status).filter(|_| verdict == Verdict::Healthy);
     let vital = vital.map(finding("zones", "give the cluster stores in three zones"));
     let machine =

@@ -30,7 +30,7 @@ pub(super) fn finding(
     found: &[Finding],
 ) -> Option<Finding> {
     let settings = ClusterSettings::try_from(status.settings.clone()?).ok()?;
-    if !settings.balancing().has(Balance::Copies) {
+    if !settings.balancing().has(Balance::Replicas) {
         return None;
     }
     let all = stores.iter().filter(|store| store.takes_regions()).filter_map(|store| {

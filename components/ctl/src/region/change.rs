@@ -68,7 +68,7 @@ pub(super) async fn relocate(args: &Move) -> Result<Code> {
     let view = context.region(region_id).await?.view;
     let mut stores = voters(&view);
     let place = stores.iter().position(|store| store == from);
-    let place = place.ok_or_else(|| no_copy(region_id, *from, &stores))?;
+    let place = place.ok_or_else(|| no_replica(region_id, *from, &stores))?;
     if stores.contains(to) {
         let text = format!("store {to} has a replica of region {region_id} already");
         let hint = format!(
@@ -146,7 +146,7 @@ pub(super) async fn lead(args: &Lead) -> Result<Code> {
     let view = context.region(region_id).await?.view;
     let stores = voters(&view);
     if !stores.contains(&on) {
-        return Err(no_copy(region_id, on, &stores));
+        return Err(no_replica(region_id, on, &stores));
     }
     let action = format!("let store {on} lead region {region_id}");
     let change = operation(region_id, ChangeKind::TransferLeader, &[on], pinning.wire());
@@ -214,7 +214,7 @@ fn voters(view: &RegionView) -> Vec<u64> {
     region_of(view).peers.iter().filter(|peer| is_voter(peer)).map(|peer| peer.store_id).collect()
 }
 
-fn no_copy(region_id: u64, store_id: u64, stores: &[u64]) -> Failure {
+fn no_replica(region_id: u64, store_id: u64, stores: &[u64]) -> Failure {
     let text = format!("region {region_id} has no voting replica on store {store_id}");
     Failure::new(Code::Refused, text).hint(format!("its replicas are on stores {}", units::listed(stores)))
 }

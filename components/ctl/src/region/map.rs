@@ -1,4 +1,4 @@
-//! `sheaf region map`: the copies of all regions at a glance, with the keys along one axis and the stores along the other.
+//! `sheaf region map`: the replicas of all regions at a glance, with the keys along one axis and the stores along the other.
 
 use client::KeyRange;
 use proto::admin::{
@@ -17,7 +17,7 @@ use crate::{
     units,
 };
 
-/// The states of copies, each with its word in JSON, and its sign and legend in a terminal.
+/// The states of replicas, each with its word in JSON, and its sign and legend in a terminal.
 const STATES: [(CopyState, &str, char, &str); 6] = [
     (CopyState::Sound, "sound", '=', "healthy"),
     (CopyState::Copying, "copying", '>', "copying"),

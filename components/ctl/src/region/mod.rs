@@ -1,4 +1,4 @@
-//! `sheaf region`: the key ranges of a cluster, each with copies on several stores.
+//! `sheaf region`: the key ranges of a cluster, each with replicas on several stores.
 
 mod change;
 mod differences;

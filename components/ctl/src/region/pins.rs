@@ -55,7 +55,7 @@ pub(super) enum Kind {
     Split,
     /// Its replicas stay on their stores.
     #[value(name = "replicas")]
-    Copies,
+    Replicas,
     /// Its leader stays, and returns after a restart.
     Leader,
 }
@@ -69,7 +69,7 @@ pub(super) struct Line {
     /// The kind in a table or a sentence.
     #[serde(skip)]
     noun: String,
-    /// Those of the copies, or of the leader. A split has none.
+    /// Those of the replicas, or of the leader. A split has none.
     stores: Vec<u64>,
     /// Absent: until it is released.
     until: Option<Moment>,
@@ -109,7 +109,7 @@ impl Kind {
         match only {
             None => PinKind::ALL.to_vec(),
             Some(Kind::Split) => vec![PinKind::Split],
-            Some(Kind::Copies) => vec![PinKind::Copies],
+            Some(Kind::Replicas) => vec![PinKind::Replicas],
             Some(Kind::Leader) => vec![PinKind::Leader],
         }
     }
@@ -176,8 +176,9 @@ pub(crate) async fn list(context: &Context, format: KeyFormat) -> Result<Answer>
 pub(super) fn lines(view: &RegionView, format: KeyFormat) -> Vec<Line> {
     let line = |pin: types::Pin| {
         let region = region_of(view);
-        let copies = region.peers.iter().map(|peer| peer.store_id).filter(|_| pin.kind == PinKind::Copies);
-        let mut stores: Vec<_> = copies.chain(pin.store_id.map(|id| id.0)).collect();
+        let replicas =
+            region.peers.iter().map(|peer| peer.store_id).filter(|_| pin.kind == PinKind::Replicas);
+        let mut stores: Vec<_> = replicas.chain(pin.store_id.map(|id| id.0)).collect();
         stores.sort_unstable();
         Line {
             region: region.id,

@@ -42,21 +42,24 @@ pub(crate) struct Line {
     key_count: u64,
     /// Absent: not known.
     leader: Option<u64>,
-    copies: Vec<Copy>,
-    /// The copies that vote and are up to date, on live stores without a fault.
-    copies_counted: usize,
-    copies_wanted: u32,
+    #[serde(rename = "copies")]
+    replicas: Vec<ReplicaLine>,
+    /// The replicas that vote and are up to date, on live stores without a fault.
+    #[serde(rename = "copies_counted")]
+    replicas_counted: usize,
+    #[serde(rename = "copies_wanted")]
+    replicas_wanted: u32,
     pub(crate) problems: Vec<String>,
     /// The problems in words, with their cause.
     explanation: String,
-    /// The last time at which all copies were equal. Absent: they were never compared.
+    /// The last time at which all replicas were equal. Absent: they were never compared.
     verified: Option<Moment>,
     pins: Vec<pins::Line>,
 }
 
-/// A region's copy on a store.
+/// A region's replica on a store.
 #[derive(Debug, Serialize)]
-struct Copy {
+struct ReplicaLine {
     store: u64,
     role: &'static str,
     /// The state of its store.
@@ -64,7 +67,7 @@ struct Copy {
     is_live: bool,
     is_behind: bool,
     is_damaged: bool,
-    /// The number of entries that another copy has applied, and this one has not. Absent: not known.
+    /// The number of entries that another replica has applied, and this one has not. Absent: not known.
     lag_entries: Option<u64>,
 }
 
@@ -107,17 +110,18 @@ pub(crate) async fn show(context: &Context, found: &ListedRegion, format: KeyFor
     let [size, keys] =
         [units::size(line.size_bytes), units::counted(line.key_count, "key")].map(|it| units::estimated(&it));
     let head = format!("region {region_id}  \"{}\" to {end}  {size}  {keys}  {leader}", line.start_key);
-    let row = |copy: &Copy| {
+    let row = |replica: &ReplicaLine| {
         [
-            Cell::new(copy.store, format!("store {}", copy.store)),
-            if line.leader == Some(copy.store) { "leader" } else { copy.role }.into(),
-            format!("{}{}", copy.state, if copy.is_damaged { ", with a corrupt replica" } else { "" }).into(),
-            copy.lag_entries.map(|lag| Cell::new(lag, units::counted(lag, "entry"))).into(),
+            Cell::new(replica.store, format!("store {}", replica.store)),
+            if line.leader == Some(replica.store) { "leader" } else { replica.role }.into(),
+            format!("{}{}", replica.state, if replica.is_damaged { ", with a corrupt replica" } else { "" })
+                .into(),
+            replica.lag_entries.map(|lag| Cell::new(lag, units::counted(lag, "entry"))).into(),
         ]
     };
     let table = Table::new(
         [Left("REPLICA ON"), Left("ROLE"), Left("STATE"), Right("BEHIND")],
-        line.copies.iter().map(row),
+        line.replicas.iter().map(row),
     );
     let problem =
         line.problems.first().map(|worst| format!("problem: {}\n  sheaf explain {worst}", line.explanation));
@@ -149,14 +153,14 @@ fn table(lines: &[Line]) -> Table {
         Left("PROBLEM"),
     ];
     let row = |line: &Line| {
-        let stores: Vec<_> = line.copies.iter().map(|copy| copy.store.to_string()).collect();
+        let stores: Vec<_> = line.replicas.iter().map(|replica| replica.store.to_string()).collect();
         [
             Cell::id(line.id),
             quoted(&line.start_key),
             quoted(&line.end_key),
             Cell::size(line.size_bytes).estimated(),
             Cell::count(line.key_count).estimated(),
-            format!("{} of {}", line.copies_counted, line.copies_wanted).into(),
+            format!("{} of {}", line.replicas_counted, line.replicas_wanted).into(),
             stores.join(",").into(),
             line.leader.map(Cell::id).into(),
             line.verified.map(|at| Cell::new(at.0, format!("{} ago", units::about(at.age())))).into(),
@@ -215,8 +219,10 @@ impl Line {
             words.push(format!("replaced in {}", units::about(Duration::from_millis(left))));
         }
         let range = range.unwrap_or_default();
-        let copies: Vec<_> = peers.iter().map(|peer| Copy::new(peer, found, status, stores)).collect();
-        let live_voters = peers.iter().zip(&copies).filter(|(peer, copy)| is_voter(peer) && copy.is_live);
+        let replicas: Vec<_> =
+            peers.iter().map(|peer| ReplicaLine::new(peer, found, status, stores)).collect();
+        let live_voters =
+            peers.iter().zip(&replicas).filter(|(peer, replica)| is_voter(peer) && replica.is_live);
         Line {
             id,
             start_key: format.show(&range.start_key),
@@ -224,9 +230,9 @@ impl Line {
             size_bytes: view.size_bytes,
             key_count: view.key_count,
             leader: found.leader(),
-            copies_counted: found.copy_count.map_or_else(|| live_voters.count(), |count| count as usize),
-            copies,
-            copies_wanted: status.copies_wanted,
+            replicas_counted: found.replica_count.map_or_else(|| live_voters.count(), |count| count as usize),
+            replicas,
+            replicas_wanted: status.copies_wanted,
             problems,
             explanation: words.join("; "),
             pins: pins::lines(view, format),
@@ -235,11 +241,16 @@ impl Line {
     }
 }
 
-impl Copy {
-    fn new(peer: &Peer, found: &ListedRegion, status: &ClusterStatusResponse, stores: &[StoreLine]) -> Copy {
+impl ReplicaLine {
+    fn new(
+        peer: &Peer,
+        found: &ListedRegion,
+        status: &ClusterStatusResponse,
+        stores: &[StoreLine],
+    ) -> ReplicaLine {
         let store = stores.iter().find(|store| store.id == peer.store_id);
         let newest = status.vitals.iter().filter_map(|vitals| vitals.applied_index).max();
-        Copy {
+        ReplicaLine {
             store: peer.store_id,
             role: match peer.role() {
                 PeerRole::Voter => "voter",

@@ -178,7 +178,7 @@ impl Run {
     fn has(&self, region: &Region, pin: &Pin) -> bool {
         pin.terms() == self.pin.terms()
             && pin.author == self.pin.author
-            && (pin.kind != PinKind::Copies || region.has_stores_of(&self.first))
+            && (pin.kind != PinKind::Replicas || region.has_stores_of(&self.first))
     }
 
     /// Returns the sentence about the parts, for an operator who unpins only the first region.

@@ -1,4 +1,4 @@
-//! `sheaf region verify`: the comparison of a region's copies, without waiting for the scrub.
+//! `sheaf region verify`: the comparison of a region's replicas, without waiting for the scrub.
 
 use std::time::Duration;
 

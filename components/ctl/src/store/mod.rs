@@ -180,7 +180,7 @@ async fn drain(changing: &Changing, waiting: &WaitFlags, store_id: u64) -> Resul
     op::wait(&context, waiting, started.operation_id).await
 }
 
-/// Returns the regions with a copy on a store, the placement group among them.
+/// Returns the regions with a replica on a store, the placement group among them.
 async fn regions_on(
     context: &Context,
     status: &ClusterStatusResponse,

@@ -152,7 +152,7 @@ pub const STORE_LIVE_WITHIN: Duration = Duration::from_secs(10);
 pub const ADDRESS_RETURNED_AFTER: Duration = Duration::from_secs(3);
 
 /// The peers of a store that is silent for this time are replaced, unless the settings name another time. By then a restart,
-/// a repair of the machine or a short loss of the network is over, and two more copies can still be lost.
+/// a repair of the machine or a short loss of the network is over, and two more replicas can still be lost.
 pub const REPLACE_AFTER: Duration = Duration::from_secs(30 * 60);
 
 /// The shortest time that the settings accept: no store counts as silent earlier.
@@ -237,7 +237,7 @@ pub fn operations_running_max(store_count: usize) -> usize {
 /// Operations that add a peer on one store at one time.
 pub const OPERATIONS_PER_TARGET_MAX: usize = 8;
 
-/// Operations that take a peer from one store at one time only to balance the stores: each has to send a copy.
+/// Operations that take a peer from one store at one time only to balance the stores: each has to send a replica.
 pub const OPERATIONS_PER_SOURCE_MAX: usize = 8;
 
 /// Stores whose bytes differ by less than this, in per cent of what they have on average, are balanced.
@@ -309,7 +309,7 @@ pub const OPERATION_STALLED_AFTER: Duration = Duration::from_secs(180);
 /// That of a large region gets a second for each this many bytes, in which the operations before it end.
 pub(crate) const STALL_BYTES_PER_SECOND: u64 = 2 << 20;
 
-/// An operation that has made no progress for this long fails if its region cannot spare a copy. A restart is shorter.
+/// An operation that has made no progress for this long fails if its region cannot spare a replica. A restart is shorter.
 pub const OBJECTION_WAIT: Duration = Duration::from_secs(15);
 
 /// After an operation has ended early, the placement leader tells the region's leader for this time to stop.
@@ -474,7 +474,7 @@ pub const VOTER_COUNTS: [u32; 4] = [1, 3, 5, 7];
 pub const SCRUB_EVERY_MIN: Duration = Duration::from_secs(10);
 pub const SCRUB_EVERY_MAX: Duration = REPLACE_AFTER_MAX;
 
-/// Comparisons of copies that run at one time. Each keeps an engine snapshot open on its stores.
+/// Comparisons of replicas that run at one time. Each keeps an engine snapshot open on its stores.
 pub const SCRUBS_RUNNING_MAX: usize = 16;
 
 /// Further comparisons, before moves, in which one store takes part at one time. Its scrubber has room for both kinds.

@@ -145,8 +145,8 @@ impl World {
 
     /// Sends a message over the network, which may lose or repeat it.
     fn send(&mut self, make: impl Fn() -> Delivery) {
-        let copies = if self.random.below(100) < self.loss_percent { self.random.below(3) } else { 1 };
-        for _ in 0..copies {
+        let replicas = if self.random.below(100) < self.loss_percent { self.random.below(3) } else { 1 };
+        for _ in 0..replicas {
             let delay = 200 + self.random.below(3_000);
             self.deliver(Duration::from_micros(delay), make());
         }

@@ -93,7 +93,7 @@ impl RaftGroup {
         ConfigurationChange { peers, change_id: forced.change_id }
     }
 
-    /// Returns this peer as any configuration of its log names it. The last one may remove the only surviving copy.
+    /// Returns this peer as any configuration of its log names it. The last one may remove the only surviving replica.
     fn find_own_peer(&self) -> Option<Peer> {
         self.configurations()
             .iter()

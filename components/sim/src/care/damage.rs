@@ -1,4 +1,4 @@
-//! Damage of single values, and the truth about each copy. A wrong value stands only under a key that no client checks.
+//! Damage of single values, and the truth about each replica. A wrong value stands only under a key that no client checks.
 
 use std::{ops::ControlFlow, sync::Arc, time::Duration};
 
@@ -23,7 +23,7 @@ const WRONG: &[u8] = b"\0wrong";
 /// The end of the keys that are written once.
 const IDLE: &[u8] = b"++";
 
-/// The state of a copy, the best one first.
+/// The state of a replica, the best one first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Truth {
     Right,
@@ -32,7 +32,7 @@ pub(crate) enum Truth {
     Quarantined,
 }
 
-/// Returns the state of a copy; `None` if its store is down, or lacks it.
+/// Returns the state of a replica; `None` if its store is down, or lacks it.
 pub(super) fn truth(world: &World, region: &Region, peer: &PeerIdentity) -> Option<Truth> {
     let host = world.host_of(peer.store_id)?;
     let status =
@@ -50,7 +50,7 @@ pub(super) fn truth_of_rows(world: &World, host: HostId, region: &Region) -> Tru
     rows(world, host, region).into_iter().map(of_row).max().unwrap_or(Truth::Right)
 }
 
-/// Returns whether all copies of a region have the same wrong values. No comparison can find those.
+/// Returns whether all replicas of a region have the same wrong values. No comparison can find those.
 pub(super) fn are_equally_wrong(world: &World, region: &Region) -> bool {
     let wrong_rows = |host| {
         Vec::from_iter(rows(world, host, region).into_iter().filter(|(_, row)| row.starts_with(WRONG)))
@@ -59,7 +59,7 @@ pub(super) fn are_equally_wrong(world: &World, region: &Region) -> bool {
     all.iter().all(|rows| *rows == all[0])
 }
 
-/// Damages a value in some copies of a region, and leaves one voter right.
+/// Damages a value in some replicas of a region, and leaves one voter right.
 pub(crate) fn inflict(world: &mut World, rng: &mut Rng, region_id: RegionId, kind: Truth) {
     let Some((region, mut hosts)) = find_correct(world, region_id) else { return };
     rng.shuffle(&mut hosts);

@@ -1,8 +1,8 @@
-//! The watch over the copies of all regions. Twice a second it compares placement's view with the truth on the disks.
+//! The watch over the replicas of all regions. Twice a second it compares placement's view with the truth on the disks.
 //!
-//! - A region in a dispute keeps its right copies, and no region keeps only peers in quarantine in the place of a readable one.
+//! - A region in a dispute keeps its right replicas, and no region keeps only peers in quarantine in the place of a readable one.
 //! - No region loses its last correct replica without a [`Cause`].
-//! - After the faults it acts as the manual tells an operator to: it removes the wrong copies of disputes. Where a cause has left
+//! - After the faults it acts as the manual tells an operator to: it removes the wrong replicas of disputes. Where a cause has left
 //!   no correct replica, it takes the unreadable values back, so that the run can go on with all checks.
 
 pub(crate) mod census;
@@ -44,7 +44,7 @@ const UNDO_LOOKS: usize = 40;
 
 #[derive(Default)]
 pub struct Care {
-    /// Each region at the last look, with the state of its copies.
+    /// Each region at the last look, with the state of its replicas.
     regions: BTreeMap<RegionId, (Arc<Region>, Vec<Option<Truth>>)>,
     /// The disputed regions, with the number of answers that have shown them at this epoch.
     disputes: BTreeMap<RegionId, (Epoch, u32)>,
@@ -69,7 +69,7 @@ impl Care {
         for region in &regions {
             let peers = region.peers.iter().filter(|_| world.has_had_any_damage());
             let truths: Vec<_> = peers.map(|peer| truth(world, region, peer)).collect();
-            self.check_last_copy(region)?;
+            self.check_last_replica(region)?;
             overlaps.count(|activity| self.is_active(activity, world, region, &truths, has_backup));
             seen.insert(region.id, (Arc::clone(region), truths));
         }
@@ -120,7 +120,7 @@ impl Care {
                     earlier.get(&id).filter(|(known, _)| *known == epoch).map_or(0, |(_, count)| count + 1);
                 self.disputes.insert(id, (epoch, count));
                 if self.is_healing && count > DISPUTE_KNOWN_AFTER {
-                    remove_wrong_copy(world, answered.from, route);
+                    remove_wrong_replica(world, answered.from, route);
                 }
             }
         }
@@ -153,7 +153,7 @@ impl Care {
         self.operations.as_deref()
     }
 
-    fn check_last_copy(&self, region: &Region) -> Result<(), Violation> {
+    fn check_last_replica(&self, region: &Region) -> Result<(), Violation> {
         let Some((before, truths)) = self.regions.get(&region.id) else { return Ok(()) };
         let was = |peer: &PeerIdentity, state| {
             before.peers.iter().zip(truths).any(|(it, truth)| it.id == peer.id && *truth == Some(state))
@@ -196,7 +196,7 @@ impl Care {
                 world.is_on_image(host)
                     || self.image_counts.get(&host).is_some_and(|count| *count < world.image_count(host))
             }),
-            Activity::Copies => before.peers != region.peers || goals.any(|goal| !goal.peers().is_empty()),
+            Activity::Replicas => before.peers != region.peers || goals.any(|goal| !goal.peers().is_empty()),
             Activity::Split => !region.range.contains_range(&before.range),
             Activity::Merge => {
                 !before.range.contains_range(&region.range) || goals.any(|goal| goal.absorbs().is_some())
@@ -216,7 +216,7 @@ fn newest_regions(world: &World) -> Vec<Arc<Region>> {
     )
 }
 
-fn remove_wrong_copy(
+fn remove_wrong_replica(
     world: &mut World,
     host: HostId,
     RegionRoute { region, leader, soundness, pending_peers, .. }: &RegionRoute,

@@ -5,17 +5,17 @@ use std::{collections::BTreeMap, fmt};
 /// A feature or a lasting fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Activity {
-    /// A copy has a damaged value, or is in quarantine.
+    /// A replica has a damaged value, or is in quarantine.
     Damage,
     Dispute,
-    /// The disk of a copy is full.
+    /// The disk of a replica is full.
     Full,
-    /// The store of a copy has been down for seconds.
+    /// The store of a replica has been down for seconds.
     Down,
-    /// The store of a copy has started from an older directory.
+    /// The store of a replica has started from an older directory.
     Image,
     /// The peers change.
-    Copies,
+    Replicas,
     Split,
     Merge,
     Backup,
@@ -30,7 +30,7 @@ pub struct Overlaps(BTreeMap<(Activity, Activity), u64>);
 
 const ALL: [Activity; 11] = {
     use Activity::*;
-    [Damage, Dispute, Full, Down, Image, Copies, Split, Merge, Backup, Txn, Upgrade]
+    [Damage, Dispute, Full, Down, Image, Replicas, Split, Merge, Backup, Txn, Upgrade]
 };
 
 /// No disputed region merges, and an upgrade waits while a store runs on an image.

@@ -200,7 +200,7 @@ impl Operator {
         }
     }
 
-    /// Names another zone that should lead or another number of copies, or lets placement merge regions.
+    /// Names another zone that should lead or another number of replicas, or lets placement merge regions.
     pub fn change_settings(&mut self, world: &mut World) {
         let mut change = ChangeSettings::default();
         match world.zone_of(self.any_host(world)) {
@@ -211,7 +211,7 @@ impl Operator {
         self.request(world, change);
     }
 
-    /// Has the copies of a region compared, and sometimes those of all regions.
+    /// Has the replicas of a region compared, and sometimes those of all regions.
     pub fn verify(&mut self, world: &mut World, region_id: RegionId) {
         self.verifying = Some(VerifyRegion { region_id, since: WallTime(0) });
         if self.rng.happens(300) {
@@ -313,7 +313,7 @@ impl Operator {
             }
         };
 
-        // In a dispute that would name the wrong copy at random.
+        // In a dispute that would name the wrong replica at random.
         if world.has_had_wrong_value && matches!(change, RegionChange::RemovePeer(_)) {
             return;
         }

@@ -25,8 +25,8 @@ pub(super) enum Lasting {
     StayDown,
     /// A machine comes back with an older directory.
     Image,
-    /// An operator changes the number of copies.
-    Copies,
+    /// An operator changes the number of replicas.
+    Replicas,
     /// An operator drains a store, or takes that back.
     Drain,
 }
@@ -37,7 +37,7 @@ const KINDS: [(Lasting, u64); 7] = [
     (Lasting::SmallDisk, 12),
     (Lasting::StayDown, 12),
     (Lasting::Image, 20),
-    (Lasting::Copies, 12),
+    (Lasting::Replicas, 12),
     (Lasting::Drain, 8),
 ];
 
@@ -84,8 +84,8 @@ impl Plan {
                 change.replace_after = self.rng.happens(500).then_some(REPLACE_AFTER_MIN);
             }
             Lasting::Image => world.use_image(host),
-            Lasting::Copies => {
-                // The only copy of a region cannot be repaired.
+            Lasting::Replicas => {
+                // The only replica of a region cannot be repaired.
                 let has_damage =
                     self.weights.iter().any(|it| matches!(it, (Kind::Lasting(Lasting::Damage(_)), 1..)));
                 change.voter_count = Some(self.rng.pick(&[1, 3, 5][usize::from(has_damage)..]));

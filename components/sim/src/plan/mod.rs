@@ -72,9 +72,9 @@ enum Kind {
     Scatter,
     /// An operator merges neighbours.
     Merge,
-    /// An operator changes the zone that should lead or the number of copies, or lets placement merge regions.
+    /// An operator changes the zone that should lead or the number of replicas, or lets placement merge regions.
     Settings,
-    /// An operator has the copies of a region compared, and hurries the scrub.
+    /// An operator has the replicas of a region compared, and hurries the scrub.
     Verify,
     /// An operator compacts a log on one store.
     Compact,
@@ -190,7 +190,7 @@ impl Plan {
         Plan { weights, interval_max: Duration::from_millis(300), ..Plan::new(seed, client_count) }
     }
 
-    /// Returns the plan of a run in which no operator takes copies away.
+    /// Returns the plan of a run in which no operator takes replicas away.
     #[must_use]
     pub fn without_moves(seed: u64, client_count: usize) -> Plan {
         let mut plan = Plan::new(seed, client_count);

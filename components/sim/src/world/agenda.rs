@@ -43,7 +43,7 @@ pub(crate) enum HostEvent {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Alarm {
-    /// The next look at the copies.
+    /// The next look at the replicas.
     Care,
     /// A reminder for a client. The number distinguishes its reminders.
     Client(usize, u64),

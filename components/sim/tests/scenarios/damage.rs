@@ -1,4 +1,4 @@
-//! Values that change on one disk. The cluster returns to equal copies without an operator.
+//! Values that change on one disk. The cluster returns to equal replicas without an operator.
 
 use placement::{ChangeSettings, limits::SCRUB_EVERY_MIN};
 use sim::clients::key;
@@ -19,7 +19,7 @@ fn has_row(scene: &Scene, host: HostId, key: &[u8], row: &[u8]) -> bool {
 }
 
 #[test]
-fn the_scrub_finds_a_wrong_value_and_only_that_copy_is_replaced() -> Result<(), Violation> {
+fn the_scrub_finds_a_wrong_value_and_only_that_replica_is_replaced() -> Result<(), Violation> {
     for seed in SEEDS {
         let mut scene = begin_in(machines(seed, HOST_COUNT, store::Config::default()), seed, 4)?;
         let (unused, host) =

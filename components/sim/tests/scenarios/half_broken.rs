@@ -74,7 +74,7 @@ fn is_healthy(scene: &mut Scene) -> Result<bool, Violation> {
     let live = stores().map(|it| {
         (it.ident().store_id, LiveStore { unfitness: it.condition().unfitness, ..LiveStore::default() })
     });
-    let conditions = Conditions { live: live.collect(), copies_wanted: 3 };
+    let conditions = Conditions { live: live.collect(), replicas_wanted: 3 };
     Ok(routes.iter().all(|route| conditions.judge(route).problems.is_empty())
         && stores().flat_map(|store| store.condition().delays).all(|lane| !lane.is_stuck))
 }

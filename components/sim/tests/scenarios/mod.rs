@@ -3,7 +3,6 @@
 
 mod backups;
 mod clocks;
-mod copies;
 mod damage;
 mod feeds;
 mod half_broken;
@@ -13,6 +12,7 @@ mod merges;
 mod outages;
 mod recovery;
 mod repair;
+mod replicas;
 mod session_reads;
 mod sessions;
 mod slow_disks;

@@ -67,10 +67,10 @@ impl Many {
     }
 }
 
-fn check_counts(copies: usize, round_trip: Duration, put_messages_max: f64) {
-    let mut many = Many::with_keys_of(6, copies, 7, REGION_COUNT);
+fn check_counts(replicas: usize, round_trip: Duration, put_messages_max: f64) {
+    let mut many = Many::with_keys_of(6, replicas, 7, REGION_COUNT);
     let world = &mut many.cluster.world;
-    for (from, to) in (0..copies).flat_map(|from| (0..copies).map(move |to| (HostId(from), HostId(to)))) {
+    for (from, to) in (0..replicas).flat_map(|from| (0..replicas).map(move |to| (HostId(from), HostId(to)))) {
         world.network().slow_down(Site::Host(from), Site::Host(to), round_trip / 2);
     }
     many.cluster.pass(AFTERMATH);
@@ -90,7 +90,9 @@ fn check_counts(copies: usize, round_trip: Duration, put_messages_max: f64) {
     assert_eq!(many.cost_of(get, REGION_COUNT, Duration::from_secs(1)), 0.0);
     for interval in [60_000, 3_500, 1_000, 400, 100].map(Duration::from_millis) {
         let cost = many.cost_of(put, script::by_tier(500, REGION_COUNT), interval);
-        println!("{copies} copies, round trip {round_trip:?}, a put every {interval:?}: {cost:.3} messages");
+        println!(
+            "{replicas} copies, round trip {round_trip:?}, a put every {interval:?}: {cost:.3} messages"
+        );
         assert!(cost > 0.0 && cost <= put_messages_max, "{cost} messages for a put every {interval:?}");
     }
 }
@@ -101,7 +103,7 @@ fn a_get_costs_no_message_and_a_put_six() {
 }
 
 #[test]
-fn with_five_copies_a_put_costs_twelve() {
+fn with_five_replicas_a_put_costs_twelve() {
     check_counts(5, Duration::ZERO, 12.0);
 }
 

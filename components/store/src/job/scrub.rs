@@ -1,4 +1,4 @@
-//! The scrubber hashes the rows of one peer after the other, a slice at a time, for placement's comparison of the copies
+//! The scrubber hashes the rows of one peer after the other, a slice at a time, for placement's comparison of the replicas
 //! (`docs/internals/scrub.md`).
 
 use std::collections::VecDeque;

@@ -12,7 +12,7 @@
 use engine::KvEngine;
 use raft::confchange::Changer;
 use types::{
-    ConfigurationChange, Copies, Entry, Epoch, Index, Instant, PeerId, PeerIdentity, PeerRole, StoreId,
+    ConfigurationChange, Entry, Epoch, Index, Instant, PeerId, PeerIdentity, PeerRole, ReplicaSet, StoreId,
 };
 
 use super::{Context, Proposal, merge::changing};
@@ -50,7 +50,7 @@ impl PeersChange {
 enum SafeStep {
     /// The configuration is the goal.
     Reached,
-    /// A learner lags, the region cannot spare a copy, or Raft is leaving a joint configuration.
+    /// A learner lags, the region cannot spare a replica, or Raft is leaving a joint configuration.
     Wait,
     /// The leader proposes these peers.
     Propose(Vec<PeerIdentity>),
@@ -198,20 +198,20 @@ pub(super) fn step(peer: &mut impl Context, now: Instant) {
 }
 
 fn next_step(peer: &impl Context, now: Instant, change: &PeersChange) -> SafeStep {
-    let (copies, near) =
-        (peer.copies(now, change.asked_at), peer.copies(now, change.asked_at.max(peer.near_index())));
+    let (replicas, near) =
+        (peer.replicas(now, change.asked_at), peer.replicas(now, change.asked_at.max(peer.near_index())));
     let has_caught_up = |id: PeerId| near.peers.iter().any(|member| member.id == id && near.counts(member));
     // The first voter of the goal that stays becomes the next leader.
     let mut goal = change.goal.clone();
-    goal.sort_by_key(|member| (!copies.counts(member), !peer.would_lead(member.id)));
-    match SafeStep::towards(&goal, copies.peers, peer.me().id, has_caught_up, |id| peer.would_lead(id)) {
+    goal.sort_by_key(|member| (!replicas.counts(member), !peer.would_lead(member.id)));
+    match SafeStep::towards(&goal, replicas.peers, peer.me().id, has_caught_up, |id| peer.would_lead(id)) {
         // New learners take nothing away.
-        SafeStep::Propose(peers) if peers.len() > copies.peers.len() => SafeStep::Propose(peers),
+        SafeStep::Propose(peers) if peers.len() > replicas.peers.len() => SafeStep::Propose(peers),
         step @ (SafeStep::Propose(_) | SafeStep::HandOver(_)) => {
             // Placement sends a disputed region only removals that an operator has named. A peer remembers a dispute for
             // a while after its end, and that must not delay the repair.
-            let is_disputed = peer.is_disputed() && goal.iter().all(|member| copies.peers.contains(member));
-            Copies { is_disputed, ..copies }.check_named_change(&goal).map_or(SafeStep::Wait, |()| step)
+            let is_disputed = peer.is_disputed() && goal.iter().all(|member| replicas.peers.contains(member));
+            ReplicaSet { is_disputed, ..replicas }.check_named_change(&goal).map_or(SafeStep::Wait, |()| step)
         }
         step @ (SafeStep::Reached | SafeStep::Wait) => step,
     }

@@ -1,7 +1,7 @@
 //! The quarantine of a damaged peer: it does not serve, apply further entries or send snapshots. Placement removes it, and it
 //! ends like any removed peer.
 //!
-//! It still votes and acknowledges, so one whole copy has the majority that it needs to replace the others. It may even be
+//! It still votes and acknowledges, so one whole replica has the majority that it needs to replace the others. It may even be
 //! elected, because its log may be the longest. Then it passes the log on, and hands over.
 //!
 //! | cause | after a restart |

@@ -81,7 +81,7 @@ impl Peer {
     }
 
     fn truncate_to(&mut self, shared: &Shared, target: Index, flushed: LogPosition, out: &mut RoundOutput) {
-        // A peer in quarantine sends no snapshot, so a whole copy that is behind needs its log.
+        // A peer in quarantine sends no snapshot, so a whole replica that is behind needs its log.
         if self.is_quarantined {
             return;
         }

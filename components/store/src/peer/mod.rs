@@ -5,7 +5,6 @@
 //! [traits](crate::replica), which `operations.rs` and `leases.rs` implement.
 
 mod compaction;
-mod copies;
 mod divergence;
 mod leases;
 mod log_age;
@@ -13,6 +12,7 @@ mod operations;
 mod proposals;
 mod reads;
 mod ready;
+mod replicas;
 mod report;
 mod space;
 mod strangers;

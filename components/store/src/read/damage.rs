@@ -8,7 +8,7 @@ use crate::{
 };
 
 impl Damage {
-    /// Notes the failure of a client's read, and returns its answer. The client retries if another copy can take over.
+    /// Notes the failure of a client's read, and returns its answer. The client retries if another replica can take over.
     pub(super) fn answer(&self, error: kv::Error, region: &Region) -> Error {
         let voter_count = region.peers.iter().filter(|peer| peer.role != PeerRole::Learner).count();
         if self.note(region.id, &error) && voter_count > 1 {

@@ -13,8 +13,8 @@ mod start;
 use engine::RaftState;
 use raft::{RaftGroup, Role};
 use types::{
-    Copies, CopyFacts, Epoch, Index, Instant, Objection, PeerId, PeerIdentity, Region, RegionId, StoreId,
-    Term,
+    Epoch, Index, Instant, Objection, PeerId, PeerIdentity, Region, RegionId, ReplicaFacts, ReplicaSet,
+    StoreId, Term,
 };
 
 pub(crate) use self::{
@@ -85,17 +85,21 @@ pub(crate) trait Replica {
 
 /// The facts that a leader has about all replicas of its region.
 pub(crate) trait Members {
-    /// Returns the copies of the configuration in force, without regard to a dispute. `asked_at` is the commit index at the time
+    /// Returns the replicas of the configuration in force, without regard to a dispute. `asked_at` is the commit index at the time
     /// of the question.
-    fn copies(&self, now: Instant, asked_at: Index) -> Copies<'_, impl Fn(&PeerIdentity) -> CopyFacts>;
-    /// Returns whether a voter's copy does not count, or the region has too few to outlive a failure.
-    fn lacks_copies(&self, now: Instant) -> bool;
+    fn replicas(
+        &self,
+        now: Instant,
+        asked_at: Index,
+    ) -> ReplicaSet<'_, impl Fn(&PeerIdentity) -> ReplicaFacts>;
+    /// Returns whether a voter's replica does not count, or the region has too few to outlive a failure.
+    fn lacks_replicas(&self, now: Instant) -> bool;
     fn check_split(&self, now: Instant) -> Result<(), Objection>;
-    /// Returns whether the copies differ. A snapshot could then replace the only right one, so voters catch up by the log.
+    /// Returns whether the replicas differ. A snapshot could then replace the only right one, so voters catch up by the log.
     fn is_disputed(&self) -> bool;
-    /// Returns whether a snapshot would replace a voter's copy in a dispute. A voter that has missed a split has no copy to lose,
+    /// Returns whether a snapshot would replace a voter's replica in a dispute. A voter that has missed a split has no replica to lose,
     /// and the majority may need it.
-    fn keeps_copy_of(&self, id: PeerId) -> bool;
+    fn keeps_replica_of(&self, id: PeerId) -> bool;
     /// Returns the index that a peer needs if writes are about to wait for it.
     fn near_index(&self) -> Index;
     /// Returns whether this peer is in quarantine, or another one by its last message.

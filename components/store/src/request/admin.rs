@@ -36,7 +36,7 @@ pub enum AdminAction {
     Digest(DigestCommand),
     /// Puts the peer with this id, which need not lead, into quarantine until it is removed. A restart does not undo it.
     Quarantine(PeerId),
-    /// Tells the peer, which need not lead, that the copies differ. Placement repeats it while they do.
+    /// Tells the peer, which need not lead, that the replicas differ. Placement repeats it while they do.
     Dispute,
 }
 

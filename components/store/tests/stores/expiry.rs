@@ -12,7 +12,7 @@ use crate::{
 };
 
 /// Returns the number of stores that have a row for a key.
-fn copies(cluster: &Cluster, key: &str) -> usize {
+fn replicas(cluster: &Cluster, key: &str) -> usize {
     cluster.stores().into_iter().filter(|id| cluster.stored(*id, key).is_some()).count()
 }
 
@@ -26,11 +26,11 @@ fn values_leave_every_replica_of_a_region_that_sleeps_each_after_its_expiry() {
     for (key, ttl_seconds) in [("early", 10), ("late", 40), ("lasting", 0)] {
         put_for(&mut cluster, key, ttl_seconds);
     }
-    let mut copies_after = |seconds| {
+    let mut replicas_after = |seconds| {
         pass(&mut cluster, seconds);
-        ["early", "late", "lasting"].map(|key| copies(&cluster, key))
+        ["early", "late", "lasting"].map(|key| replicas(&cluster, key))
     };
-    assert_eq!([9, 6, 24, 11].map(&mut copies_after), [[3, 3, 3], [0, 3, 3], [0, 3, 3], [0, 0, 3]]);
+    assert_eq!([9, 6, 24, 11].map(&mut replicas_after), [[3, 3, 3], [0, 3, 3], [0, 3, 3], [0, 0, 3]]);
     let index = cluster.last_index(FIRST);
     pass(&mut cluster, 100);
     assert_eq!(cluster.last_index(FIRST), index, "nothing is left to do");
@@ -47,9 +47,9 @@ fn a_removal_survives_a_split_another_leader_and_a_power_loss() {
     cluster.lose_power(&STORES, &STORES);
     pass(&mut cluster, 5);
     assert!(cluster.leader(CHILD).is_some());
-    assert_eq!(["a", "z"].map(|key| copies(&cluster, key)), [3, 3]);
+    assert_eq!(["a", "z"].map(|key| replicas(&cluster, key)), [3, 3]);
     pass(&mut cluster, 20);
-    assert_eq!(["a", "z"].map(|key| copies(&cluster, key)), [0, 0]);
+    assert_eq!(["a", "z"].map(|key| replicas(&cluster, key)), [0, 0]);
 }
 
 #[test]
@@ -65,7 +65,7 @@ fn a_value_that_is_renewed_between_the_search_and_the_removal_stays() {
     cluster.resume(FIRST, "raft-0");
     cluster.finish(renewal).unwrap();
     pass(&mut cluster, 1);
-    assert_eq!(["lock", "old"].map(|key| copies(&cluster, key)), [3, 0]);
+    assert_eq!(["lock", "old"].map(|key| replicas(&cluster, key)), [3, 0]);
 }
 
 #[test]
@@ -86,9 +86,9 @@ fn values_of_version_1_are_removed_too() {
     let mut cluster = Cluster::three_voters();
     let put = Command::Put(Pair { key: "old".into(), value: "1".into(), ttl_seconds: 10 });
     cluster.apply_old_entries(RegionId::FIRST, ClusterVersion(1), [put.into()]);
-    assert_eq!(copies(&cluster, "old"), 3);
+    assert_eq!(replicas(&cluster, "old"), 3);
     pass(&mut cluster, 15);
-    assert_eq!(copies(&cluster, "old"), 0);
+    assert_eq!(replicas(&cluster, "old"), 0);
 }
 
 #[test]
@@ -97,12 +97,12 @@ fn a_few_expired_values_among_many_others_go_only_on_request() {
     cluster.put(FIRST, "large", &"x".repeat(10_000)).unwrap();
     put_for(&mut cluster, "small", 1);
     pass(&mut cluster, 30);
-    assert_eq!(copies(&cluster, "small"), 3);
+    assert_eq!(replicas(&cluster, "small"), 3);
     cluster.store(FIRST).remove_expired(STORES[2]);
     assert_eq!(cluster.store(FIRST).disk_use().regions_left, 1);
     pass(&mut cluster, 1);
     let progress = cluster.store(FIRST).disk_use();
-    assert_eq!((copies(&cluster, "small"), progress.regions_left, progress.regions_failed), (0, 0, 0));
+    assert_eq!((replicas(&cluster, "small"), progress.regions_left, progress.regions_failed), (0, 0, 0));
 }
 
 #[test]
@@ -113,7 +113,7 @@ fn a_full_disk_does_not_hold_the_removal_up() {
     pass(&mut cluster, 2);
     assert!(matches!(cluster.put_to(RegionId::FIRST, "more", "1"), Err(store::Error::DiskFull(_))));
     pass(&mut cluster, 15);
-    assert_eq!(copies(&cluster, "cached"), 0);
+    assert_eq!(replicas(&cluster, "cached"), 0);
 }
 
 /// Returns a cluster whose keys `s00` to `s99` have expired, and are too few of the region's bytes for a search.
@@ -140,10 +140,10 @@ fn many_expired_values_that_a_scan_passes_on_any_replica_are_removed() {
         let mut cluster = after_a_wave();
         scan_from(&mut cluster, store_id, "s90");
         pass(&mut cluster, 10);
-        assert_eq!(copies(&cluster, "s99"), 3, "a few cost less than their removal");
+        assert_eq!(replicas(&cluster, "s99"), 3, "a few cost less than their removal");
         scan_from(&mut cluster, store_id, "s01");
         pass(&mut cluster, 10);
-        assert_eq!(["s00", "s01", "s99"].map(|key| copies(&cluster, key)), [3, 0, 0]);
+        assert_eq!(["s00", "s01", "s99"].map(|key| replicas(&cluster, key)), [3, 0, 0]);
     }
 }
 
@@ -155,6 +155,6 @@ fn a_split_after_the_scan_limits_the_removal_to_the_region() {
         scan_from(&mut cluster, FIRST, "s");
         cluster.admin(FIRST, cluster.split_at(FIRST, split_key, 7)).unwrap();
         pass(&mut cluster, 10);
-        assert_eq!(["s49", "s50"].map(|key| copies(&cluster, key)), expected);
+        assert_eq!(["s49", "s50"].map(|key| replicas(&cluster, key)), expected);
     }
 }

@@ -3,7 +3,6 @@
 
 mod clocks;
 mod cluster;
-mod copies;
 mod crashes;
 mod damage;
 mod disk_readers;
@@ -25,6 +24,7 @@ mod newcomers;
 mod quarantine;
 mod recovery;
 mod removals;
+mod replicas;
 mod reports;
 mod restores;
 mod sessions;

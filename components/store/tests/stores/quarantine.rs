@@ -1,4 +1,4 @@
-//! The digests by which placement compares copies, and the peers that serve nothing because they are damaged.
+//! The digests by which placement compares replicas, and the peers that serve nothing because they are damaged.
 
 use std::time::Duration;
 
@@ -154,7 +154,7 @@ fn a_store_gives_up_keys_only_if_others_have_them_and_then_starts_in_quarantine(
 }
 
 #[test]
-fn peers_in_quarantine_pass_their_longer_log_to_the_whole_copy_and_let_it_lead() {
+fn peers_in_quarantine_pass_their_longer_log_to_the_whole_replica_and_let_it_lead() {
     let mut cluster = three_voters();
     cluster.cut(THIRD);
     assert_eq!(cluster.put(FIRST, "a", "2"), Ok(Outcome::Done));

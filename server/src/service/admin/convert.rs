@@ -18,7 +18,7 @@ pub(crate) fn status_response(
     placement_group: Option<Region>,
     own: StoreId,
 ) -> admin::ClusterStatusResponse {
-    let ClusterSummary { cluster, stores, health, has_only_own_regions, copies_wanted, warnings } = status;
+    let ClusterSummary { cluster, stores, health, has_only_own_regions, replicas_wanted, warnings } = status;
     let by_store =
         |part: fn(&Share) -> u64| health.shares.iter().map(|(id, share)| (id.0, part(share))).collect();
     let txn_range = cluster.settings.key_mode.txn_range();
@@ -36,12 +36,12 @@ pub(crate) fn status_response(
         regions_without_majority_count: health.count(Problem::NoMajority),
         regions_without_writes_count: health.count(Problem::NoWrites),
         regions_without_reads_count: health.count(Problem::NoReads),
-        regions_with_few_copies_count: health.count(Problem::FewCopies),
+        regions_with_few_copies_count: health.count(Problem::FewReplicas),
         regions_damaged_count: health.count(Problem::Damaged),
         regions_unverified_count: health.unverified_count,
         regions_verified_count: health.verified_count,
-        copies_wanted: narrow(copies_wanted),
-        copy_count_min: narrow(health.copy_count_min.unwrap_or_default()),
+        copies_wanted: narrow(replicas_wanted),
+        copy_count_min: narrow(health.replica_count_min.unwrap_or_default()),
         placement_group_problems: numbers(&health.placement_group_problems),
         vital_zones: health.vital_zones.iter().cloned().collect(),
         machines: Some(admin::Machines {
@@ -65,7 +65,7 @@ pub(crate) fn status_response(
 
 /// Returns the problems of a region.
 pub(crate) fn region_problems(region_id: RegionId, health: &RegionHealth) -> admin::RegionProblems {
-    let (problems, copy_count) = (numbers(&health.problems), Some(narrow(health.copy_count)));
+    let (problems, copy_count) = (numbers(&health.problems), Some(narrow(health.replica_count)));
     admin::RegionProblems { region_id: region_id.0, problems, copy_count }
 }
 
@@ -81,7 +81,7 @@ fn numbers(problems: &[Problem]) -> Vec<i32> {
             Problem::NoReads => admin::RegionProblem::NoReads,
             Problem::NoLeader => admin::RegionProblem::NoLeader,
             Problem::Damaged => admin::RegionProblem::Damaged,
-            Problem::FewCopies => admin::RegionProblem::FewCopies,
+            Problem::FewReplicas => admin::RegionProblem::FewCopies,
             Problem::Behind => admin::RegionProblem::Behind,
         })
     };

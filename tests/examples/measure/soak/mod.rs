@@ -57,7 +57,7 @@ pub(crate) struct Options {
     /// Kills and backups need three stores, and moves four.
     #[arg(long, default_value_t = 4)]
     stores: usize,
-    /// Each has a value of 1 KiB, in up to three copies.
+    /// Each has a value of 1 KiB, in up to three replicas.
     #[arg(long, default_value_t = 4_000_000)]
     keys: usize,
     #[arg(long, default_value_t = 3_000)]
@@ -213,7 +213,7 @@ impl Soak<'_> {
                 bail!("RocksDB has stalled store {}: {line}", at + 1);
             }
         }
-        // It would name copies that differ.
+        // It would name replicas that differ.
         self.cluster.sheaf("status", 0).await.map(drop)
     }
 
@@ -292,7 +292,7 @@ impl Soak<'_> {
         if step % BACKUP_STEPS == KILL_STEPS * 2 / 3 && self.backup.is_none() {
             self.backup = Some(self.command("backup create vault")?);
         }
-        // A move is refused while a copy of its region is down.
+        // A move is refused while a replica of its region is down.
         self.counts.moves += u64::from(self.begin_move(step).await.is_ok());
         Ok(())
     }

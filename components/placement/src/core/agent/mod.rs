@@ -115,7 +115,7 @@ pub(crate) enum Effect {
     Digest(RegionId, DigestCommand),
     /// Put this store's peer of a region into quarantine.
     Quarantine(RegionId, PeerId),
-    /// Tell this store's peer of a region that the copies differ.
+    /// Tell this store's peer of a region that the replicas differ.
     Dispute(RegionId),
     /// Tell the process the new address book.
     Stores(Vec<StoreRecord>),

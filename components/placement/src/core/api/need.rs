@@ -1,7 +1,7 @@
 //! The stores that a region cannot do without: the one place that says whether a store may be retired.
 //!
 //! A region *needs* a store that its descriptor names when it has no live majority without that store's peer, or when
-//! fewer live copies than wanted would remain. A store that is silent may come back with its disk, so its id is not retired
+//! fewer live replicas than wanted would remain. A store that is silent may come back with its disk, so its id is not retired
 //! before no region needs it.
 
 use types::{PeerRole, Region, StoreId};
@@ -12,12 +12,12 @@ pub fn has_live_majority(region: &Region, is_live: impl Fn(StoreId) -> bool) -> 
 }
 
 /// The number of a region's voters on live stores. One that a joint configuration is about to drop does not count.
-pub fn live_copy_count(region: &Region, is_live: impl Fn(StoreId) -> bool) -> usize {
-    let is_copy = |role| matches!(role, PeerRole::Voter | PeerRole::IncomingVoter);
-    region.peers.iter().filter(|peer| is_copy(peer.role) && is_live(peer.store_id)).count()
+pub fn live_replica_count(region: &Region, is_live: impl Fn(StoreId) -> bool) -> usize {
+    let is_replica = |role| matches!(role, PeerRole::Voter | PeerRole::IncomingVoter);
+    region.peers.iter().filter(|peer| is_replica(peer.role) && is_live(peer.store_id)).count()
 }
 
-/// Returns whether a region that should have `wanted_count` copies needs the store `id`.
+/// Returns whether a region that should have `wanted_count` replicas needs the store `id`.
 pub fn is_needed(
     region: &Region,
     id: StoreId,
@@ -27,7 +27,7 @@ pub fn is_needed(
     let is_live_without = |other| other != id && is_live(other);
     region.find_peer_on(id).is_some()
         && (!has_live_majority(region, is_live_without)
-            || live_copy_count(region, is_live_without) < wanted_count)
+            || live_replica_count(region, is_live_without) < wanted_count)
 }
 
 #[cfg(test)]
@@ -74,7 +74,7 @@ mod tests {
         assert!(has_live_majority(&joint, live(&[1, 2, 4])));
         assert!(!has_live_majority(&joint, live(&[1, 4, 5])), "the outgoing half has one of three");
         assert!(!has_live_majority(&joint, live(&[1, 2, 3])), "the incoming half has one of three");
-        assert_eq!(live_copy_count(&joint, live(&[1, 2, 4])), 2);
+        assert_eq!(live_replica_count(&joint, live(&[1, 2, 4])), 2);
     }
 
     #[test]

@@ -1,28 +1,28 @@
-//! The problems of regions: the faults of stores, and the copies that count (docs/reference/health.md). `status`, the lists of
+//! The problems of regions: the faults of stores, and the replicas that count (docs/reference/health.md). `status`, the lists of
 //! regions, the gauges and the simulator all ask here, so they agree.
 
 use std::collections::BTreeMap;
 
 pub use types::Fault;
-use types::{Copies, CopyFacts, Links, PeerId, PeerIdentity, RegionRoute, StoreId, Unfitness};
+use types::{Links, PeerId, PeerIdentity, RegionRoute, ReplicaFacts, ReplicaSet, StoreId, Unfitness};
 
-use super::need::{has_live_majority, live_copy_count};
+use super::need::{has_live_majority, live_replica_count};
 
 /// A reason for an operator to look at a region, the worst one first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Problem {
     /// No majority of its voters is on live stores: it can be neither read nor written.
     NoMajority,
-    /// Its leader, or each majority of its voters, has a copy that takes no writes; or its leader reaches no quorum.
+    /// Its leader, or each majority of its voters, has a replica that takes no writes; or its leader reaches no quorum.
     NoWrites,
     /// No peer on a live store is known to lead it.
     NoLeader,
     /// The store of its leader has damaged data, or its reads hang.
     NoReads,
-    /// A copy is damaged, or its copies differ.
+    /// A replica is damaged, or its replicas differ.
     Damaged,
-    /// Fewer of its copies count than are wanted.
-    FewCopies,
+    /// Fewer of its replicas count than are wanted.
+    FewReplicas,
     /// A peer lags too far behind to count on.
     Behind,
 }
@@ -32,7 +32,7 @@ pub enum Problem {
 pub struct RegionHealth {
     pub problems: Vec<Problem>,
     /// Voters that are up to date, on live stores without a fault.
-    pub copy_count: usize,
+    pub replica_count: usize,
 }
 
 /// A live store, as the asked store sees it.
@@ -52,7 +52,7 @@ pub struct LiveStore {
 /// The facts by which regions are judged.
 pub struct Conditions {
     pub live: BTreeMap<StoreId, LiveStore>,
-    pub copies_wanted: usize,
+    pub replicas_wanted: usize,
 }
 
 impl Conditions {
@@ -70,9 +70,9 @@ impl Conditions {
         let commits =
             |leader| takes_writes(leader) && self.links().has_quorum_at(leader, &region.peers, acknowledges);
         let is_writable = has_live_majority(region, takes_writes) && leader.is_none_or(commits);
-        let copy_count = self.copies(route).count();
+        let replica_count = self.replicas(route).count();
         // Each voter raises the majority, so a region with more of them than wanted needs those too.
-        let needed_count = self.copies_wanted.max(live_copy_count(region, |_| true));
+        let needed_count = self.replicas_wanted.max(live_replica_count(region, |_| true));
         let problems = [
             (Problem::NoMajority, !has_majority),
             (Problem::NoWrites, has_majority && !is_writable),
@@ -84,15 +84,18 @@ impl Conditions {
                 }),
             ),
             (Problem::Damaged, route.soundness.is_disputed || !route.soundness.damaged_peers.is_empty()),
-            (Problem::FewCopies, copy_count < needed_count),
+            (Problem::FewReplicas, replica_count < needed_count),
             (Problem::Behind, !route.pending_peers.is_empty()),
         ];
         let problems = problems.into_iter().filter_map(|(problem, is_there)| is_there.then_some(problem));
-        RegionHealth { problems: problems.collect(), copy_count }
+        RegionHealth { problems: problems.collect(), replica_count }
     }
 
-    pub fn copies<'a>(&'a self, route: &'a RegionRoute) -> Copies<'a, impl Fn(&PeerIdentity) -> CopyFacts> {
-        route.copies(move |id| {
+    pub fn replicas<'a>(
+        &'a self,
+        route: &'a RegionRoute,
+    ) -> ReplicaSet<'a, impl Fn(&PeerIdentity) -> ReplicaFacts> {
+        route.replicas(move |id| {
             self.live.get(&id).is_some_and(|store| !store.is_doubted) && self.faults(id).next().is_none()
         })
     }

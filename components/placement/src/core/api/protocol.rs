@@ -122,7 +122,7 @@ pub(crate) enum Order {
     /// The leader proposes the command.
     Digest(RegionId, DigestCommand),
     Quarantine(RegionId, PeerId),
-    /// The peer learns that the copies differ.
+    /// The peer learns that the replicas differ.
     Dispute(RegionId),
 }
 

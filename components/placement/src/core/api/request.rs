@@ -338,7 +338,7 @@ pub struct SetStoreState {
     pub author: String,
 }
 
-/// Retires the id of a store that a recovery has fenced, although regions have too few copies without it. Placement waits
+/// Retires the id of a store that a recovery has fenced, although regions have too few replicas without it. Placement waits
 /// until every region has a majority on other stores.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RetireLostStore {
@@ -376,7 +376,7 @@ pub struct ChangeSettings {
     /// The number of voters of a region.
     pub voter_count: Option<u32>,
     pub balance_by: Option<Balancing>,
-    /// The time in which the copies of all regions are compared once; zero: never.
+    /// The time in which the replicas of all regions are compared once; zero: never.
     pub scrub_every: Option<Duration>,
     /// The new rights of a certificate's name.
     pub grant: Option<(String, Rights)>,
@@ -429,7 +429,7 @@ pub struct ReportWait {
     pub is_over: bool,
 }
 
-/// Compares the copies of a region. The caller repeats the request until the answer has a verdict.
+/// Compares the replicas of a region. The caller repeats the request until the answer has a verdict.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct VerifyRegion {
     pub region_id: RegionId,
@@ -446,17 +446,17 @@ pub struct Verification {
     pub text: String,
 }
 
-/// The result of a comparison of copies.
+/// The result of a comparison of replicas.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Verdict {
     #[default]
     Pending,
     Sound,
-    /// A copy is damaged, and is being replaced.
+    /// A replica is damaged, and is being replaced.
     Damaged,
-    /// Copies differ or are damaged, and no sound majority is known.
+    /// Replicas differ or are damaged, and no sound majority is known.
     Disputed,
-    /// Not all copies could be compared.
+    /// Not all replicas could be compared.
     Unknown,
 }
 

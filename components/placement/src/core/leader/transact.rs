@@ -169,7 +169,7 @@ impl Serving {
                 let Operation { id: operation, region_id, why, .. } = &status.operation;
                 let is_new = self.cluster.operations.find(*operation).is_none();
                 metrics::counter!(names::PLACEMENT_OPERATIONS, "kind" => kind).increment(u64::from(is_new));
-                self.pins.tell_overruled_copies(&self.cluster, &status.operation);
+                self.pins.tell_overruled_replicas(&self.cluster, &status.operation);
                 // The end of a transfer has an event, and follows at once.
                 if let Some(region) = self.cluster.find_region(*region_id).filter(|_| !why.is_empty())
                     && status.kind() != OperationKind::TransferLeader

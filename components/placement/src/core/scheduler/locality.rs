@@ -93,7 +93,7 @@ fn spread_region(
 }
 
 /// Returns the move that lowers the colocation most. If its stores are busy, the region waits: a lesser move would cost a
-/// second copy.
+/// second replica.
 fn find_move(
     view: &ClusterView<'_>,
     region: &Region,

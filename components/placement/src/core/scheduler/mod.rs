@@ -25,8 +25,8 @@ use std::{
 
 use bytes::Bytes;
 use types::{
-    Balance, Balancing, Copies, CopyFacts, Goal, PeerId, PeerIdentity, PeerRole, Pin, Region, RegionId,
-    RegionSize, StoreId,
+    Balance, Balancing, Goal, PeerId, PeerIdentity, PeerRole, Pin, Region, RegionId, RegionSize,
+    ReplicaFacts, ReplicaSet, StoreId,
 };
 
 use self::movable::Movable;
@@ -58,13 +58,13 @@ pub(crate) struct ClusterView<'a> {
     pub wanted_learners: BTreeSet<PeerId>,
     /// The regions with many requests.
     pub busy: BTreeMap<RegionId, Busy>,
-    /// The damaged peers, with `true` for those that may go: they are in quarantine, and another copy has proven whole.
+    /// The damaged peers, with `true` for those that may go: they are in quarantine, and another replica has proven whole.
     pub damaged: BTreeMap<PeerId, bool>,
-    /// The regions whose copies differ.
+    /// The regions whose replicas differ.
     pub disputed: BTreeSet<RegionId>,
     /// The regions that their pinned leader has not led for a while.
     pub displaced: BTreeSet<RegionId>,
-    /// The regions whose copies are being compared.
+    /// The regions whose replicas are being compared.
     pub compared: BTreeSet<RegionId>,
     /// The [`RegionSummary::troubled_peers`] of the placement group.
     pub group_troubled_peers: [&'a [PeerId]; 2],
@@ -215,17 +215,17 @@ pub(crate) fn plan(mut view: ClusterView<'_>, scatters: Vec<Scatter>) -> Plan {
 }
 
 fn balance_peers(view: &mut ClusterView<'_>, goals: &mut Goals) {
-    let by_copies = view.balancing.has(Balance::Copies) && !movable::are_counts_balanced(view);
+    let by_replicas = view.balancing.has(Balance::Replicas) && !movable::are_counts_balanced(view);
     let by_bytes = view.balancing.has(Balance::Space) && !view.are_bytes_unconfirmed;
     let by_space = (view.balancing.has(Balance::Space) && !space::has_room(view))
         || (by_bytes && !movable::are_bytes_balanced(view));
     // While the placement group changes, the stores' counts include its peers, old and new.
-    if view.placement_group_changing.is_some() || view.budget == 0 || !(by_copies || by_space) {
+    if view.placement_group_changing.is_some() || view.budget == 0 || !(by_replicas || by_space) {
         return;
     }
     let mut movable = Movable::new(view);
     space::relieve(view, &mut movable, goals);
-    if by_copies {
+    if by_replicas {
         balance::balance(view, &mut movable, goals);
     }
     if by_bytes {
@@ -244,21 +244,21 @@ impl ClusterView<'_> {
         self.stores.get(&id).unwrap_or_else(|| &UNKNOWN)
     }
 
-    /// Returns the copies of a region with these peers that are down, and behind.
-    fn copies<'a>(
+    /// Returns the replicas of a region with these peers that are down, and behind.
+    fn replicas<'a>(
         &'a self,
         region: &'a Region,
         [down, pending]: [&'a [PeerId]; 2],
-    ) -> Copies<'a, impl Fn(&PeerIdentity) -> CopyFacts> {
-        let facts = move |peer: &PeerIdentity| CopyFacts {
+    ) -> ReplicaSet<'a, impl Fn(&PeerIdentity) -> ReplicaFacts> {
+        let facts = move |peer: &PeerIdentity| ReplicaFacts {
             is_heard: self.store(peer.store_id).is_heard() && !down.contains(&peer.id),
             is_current: !pending.contains(&peer.id),
             is_whole: !self.damaged.contains_key(&peer.id),
         };
-        Copies { peers: &region.peers, is_disputed: self.disputed.contains(&region.id), facts }
+        ReplicaSet { peers: &region.peers, is_disputed: self.disputed.contains(&region.id), facts }
     }
 
-    /// Leaves the regions to repair whose copies are damaged, differ, or may be about to.
+    /// Leaves the regions to repair whose replicas are damaged, differ, or may be about to.
     fn keep_sound_regions(&mut self) {
         self.regions.retain(|RegionSummary { region, .. }| {
             !self.disputed.contains(&region.id)

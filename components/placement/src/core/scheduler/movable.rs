@@ -1,7 +1,7 @@
 //! The common part of the schedulers that balance peers: the regions that can spare a voter, the shares of the stores, and the
 //! measure of how balanced they are.
 //!
-//! - Only voters of healthy, complete regions move, because such a region can spare the work of sending one more copy.
+//! - Only voters of healthy, complete regions move, because such a region can spare the work of sending one more replica.
 //! - The placement group's peers stay where they are and do not count: balancing does not make up for their places.
 //! - Numbers and bytes count in proportion to the weight of a store's disk.
 

@@ -1,6 +1,6 @@
 //! The freedom that pins leave to the schedulers, and the return of a leadership to its pinned store.
 //!
-//! Repair and locality overrule pins, but spare a pinned copy if another one serves as well.
+//! Repair and locality overrule pins, but spare a pinned replica if another one serves as well.
 //! A pinned region counts for its stores, so balancing makes up for it with the others.
 
 use types::{Goal, PeerRole, Pin, PinKind, Region, StoreId};
@@ -11,7 +11,7 @@ use super::{Change, ClusterView, Goals, Plan, RegionSummary, locality, repair};
 pub(crate) fn breaks(goal: &Goal, region: &Region, pin: &Pin) -> bool {
     match pin.kind {
         PinKind::Split => false,
-        PinKind::Copies => !goal.has_peers_of(region),
+        PinKind::Replicas => !goal.has_peers_of(region),
         PinKind::Leader => {
             goal.leader().is_some_and(|id| Some(id) != pin.store_id)
                 || !(goal.peers().is_empty() || pin.fits(goal.peers()))
@@ -41,12 +41,12 @@ impl RegionSummary<'_> {
         self.pins.iter().find_map(|pin| pin.store_id)
     }
 
-    /// Returns whether the copies or the leader are pinned.
+    /// Returns whether the replicas or the leader are pinned.
     pub(super) fn is_pinned_to_stores(&self) -> bool {
         self.pins.iter().any(|pin| pin.kind != PinKind::Split)
     }
 
-    /// Returns whether balancing may take the copy from this store.
+    /// Returns whether balancing may take the replica from this store.
     pub(super) fn may_leave(&self, id: StoreId) -> bool {
         !self.pins.iter().any(|pin| pin.holds_replica_on(id))
     }
@@ -76,7 +76,7 @@ impl<'a> ClusterView<'a> {
     }
 
     /// Returns the reason for which repair or locality would change a healthy region with these peers.
-    pub(crate) fn obstacle_to_copies(mut self, region: &'a Region) -> Option<String> {
+    pub(crate) fn obstacle_to_replicas(mut self, region: &'a Region) -> Option<String> {
         let leader = region.peers.first().map(|peer| peer.store_id);
         self.regions = vec![RegionSummary {
             region,

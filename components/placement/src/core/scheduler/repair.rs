@@ -1,12 +1,12 @@
 //! Gives every region the right number of voters, one per store. The placement group comes first, because all other work
 //! needs it.
 //!
-//! - The number of voters is odd: an even number survives no more failures than the odd one below, and costs a copy more. So
+//! - The number of voters is odd: an even number survives no more failures than the odd one below, and costs a replica more. So
 //!   a cluster of two stores keeps one voter a region.
 //! - The placement group has three voters, five in a cluster of five stores or more, and no fewer than other regions.
 //! - A voter on a store that drains, is lost or was removed is replaced. It stays until there is a store for its replacement,
 //!   except on a removed store.
-//! - A voter on a store that is merely silent stays: the store may return, and its data are worth more than a new copy.
+//! - A voter on a store that is merely silent stays: the store may return, and its data are worth more than a new replica.
 //! - Provisional stores get at most a minority of a region's voters: their data may be gone when the disks that they stand
 //!   for return.
 //! - A learner that neither an operator nor a running operation wants is left over from an operation that ended early. It is
@@ -152,11 +152,11 @@ fn goal_for(
         return view.obstacle(region).map_or(Ok(None), Err);
     }
     let peers = Goal::on_stores(region, &goal, &view.staying_learners(region, &goal));
-    view.copies(region, troubled).check_change(peers.peers())?;
+    view.replicas(region, troubled).check_change(peers.peers())?;
     if let Some(id) = goal.iter().find(|id| !view.store(**id).is_live()) {
         return Err(Obstacle::Silent(*id));
     }
-    view.link_reports.links().check_change(&view.copies(region, troubled), peers.peers())?;
+    view.link_reports.links().check_change(&view.replicas(region, troubled), peers.peers())?;
     for id in arriving {
         if let Some(store) = view.stores.get_mut(&id) {
             store.peer_count += 1;
@@ -259,7 +259,7 @@ impl ClusterView<'_> {
         region.peers.iter().filter(stays).map(|peer| peer.store_id).collect()
     }
 
-    /// Keeps at most `count` stores. Sound copies on live stores that are not provisional go before others, then those that keep
+    /// Keeps at most `count` stores. Sound replicas on live stores that are not provisional go before others, then those that keep
     /// the voters apart, then a pinned leader's, then pinned ones, then those on the emptiest stores.
     fn keep_best(
         &self,
@@ -272,11 +272,11 @@ impl ClusterView<'_> {
         if stores.len() <= count {
             return;
         }
-        let copies = self.copies(region, troubled);
+        let replicas = self.replicas(region, troubled);
         for at in 0..stores.len() {
             let rank = |id: &StoreId| {
                 let store = self.store(*id);
-                let worth = region.find_peer_on(*id).map(|peer| (copies.facts)(&peer).worth());
+                let worth = region.find_peer_on(*id).map(|peer| (replicas.facts)(&peer).worth());
                 let colocation = self.colocation(&[&stores[..at], &[*id]].concat());
                 let is_pinned_leader = pins.iter().any(|pin| pin.store_id == Some(*id));
                 let is_pinned = pins.iter().any(|pin| pin.original_stores.contains(id));
@@ -342,12 +342,12 @@ impl fmt::Display for Stuck {
 /// that majority the region needs the votes of its damaged peers. So a new voter comes first if a store is left for it, and they
 /// go one at a time.
 fn heal(region: &Region, troubled: [&[PeerId]; 2], view: &ClusterView<'_>) -> Option<Change> {
-    let copies = view.copies(region, troubled);
+    let replicas = view.replicas(region, troubled);
     let removable = region.peers.iter().filter(|peer| view.damaged.get(&peer.id) == Some(&true));
     let leaving =
-        removable.min_by_key(|peer| ((copies.facts)(peer).is_heard, (copies.facts)(peer).is_current))?;
+        removable.min_by_key(|peer| ((replicas.facts)(peer).is_heard, (replicas.facts)(peer).is_current))?;
     let (mut voters, candidates) = (voters_of(region), candidates(region, view));
-    let is_needed = voters.contains(&leaving.store_id) && !copies.can_spare(|id| id == leaving.store_id);
+    let is_needed = voters.contains(&leaving.store_id) && !replicas.can_spare(|id| id == leaving.store_id);
     let goal = if is_needed && !candidates.is_empty() {
         if voters.len() >= view.voter_count {
             voters.retain(|id| *id != leaving.store_id);
@@ -357,8 +357,8 @@ fn heal(region: &Region, troubled: [&[PeerId]; 2], view: &ClusterView<'_>) -> Op
     } else {
         Goal::Peers(region.peers.iter().filter(|peer| *peer != leaving).copied().collect())
     };
-    copies.check_change(goal.peers()).ok()?;
-    let sound = match copies.count() {
+    replicas.check_change(goal.peers()).ok()?;
+    let sound = match replicas.count() {
         1 => "one replica is".to_owned(),
         count => format!("{count} replicas are"),
     };

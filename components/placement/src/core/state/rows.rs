@@ -11,7 +11,7 @@
 //! | `r` id:8 | `RegionRow` | replacements of the directory |
 //! | `s` id:8 | `StoreRow` | registration, change of address, removal |
 //! | `t` | bound in milliseconds:8 | the timestamp window |
-//! | `v` region id:8 | `VerifiedRow` | end of a comparison of copies; a split; a merge |
+//! | `v` region id:8 | `VerifiedRow` | end of a comparison of replicas; a split; a merge |
 //!
 //! Keys are those behind the KV engine's kind byte; numbers are big-endian. Each transaction is conditional on the value
 //! that every key that it writes had (`Equals` or `Absent`); the timestamp bound alone has the condition `AtMost`. So a
@@ -55,7 +55,7 @@ pub(crate) enum RowKey {
     Store(StoreId),
     /// The timestamp bound.
     Bound,
-    /// The last comparison of a region's copies.
+    /// The last comparison of a region's replicas.
     Verified(RegionId),
 }
 
@@ -126,21 +126,21 @@ pub(crate) enum Row {
     Verified(RegionId, Verified),
 }
 
-/// The last comparison of a region's copies.
+/// The last comparison of a region's replicas.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Verified {
-    /// The beginning of the last one that has found all copies equal.
+    /// The beginning of the last one that has found all replicas equal.
     pub at: WallTime,
     /// True if a difference was found since.
     pub is_disputed: bool,
     /// The beginning of the first comparison that has found it. Zero: there is none, or it is not known.
     pub disputed_at: WallTime,
-    /// The beginning of a comparison after `at` that has found all copies equal, but has not checked their files. Zero: none.
+    /// The beginning of a comparison after `at` that has found all replicas equal, but has not checked their files. Zero: none.
     pub hashed_at: WallTime,
 }
 
 impl Verified {
-    /// Returns the last time at which all copies were known to be equal.
+    /// Returns the last time at which all replicas were known to be equal.
     pub(crate) fn equal_at(self) -> WallTime {
         self.at.max(self.hashed_at)
     }

@@ -25,7 +25,7 @@ const KEY_COUNT: u64 = 12;
 struct Reached {
     forced_regions: usize,
     lost_ranges: usize,
-    /// Survivors that no surviving copy of placement knew.
+    /// Survivors that no surviving replica of placement knew.
     unknown_survivors: usize,
 }
 
@@ -57,7 +57,7 @@ fn lose_and_recover(
     ids: &mut BTreeSet<StoreId>,
     reached: &mut Reached,
 ) -> Result<World, Violation> {
-    // Each key lies right behind a key of the clients. All copies have the kept ones before the changes begin.
+    // Each key lies right behind a key of the clients. All replicas have the kept ones before the changes begin.
     let keys = |name: &str| -> Vec<Bytes> {
         let ending = format!("-{name}-{round}");
         (0..KEY_COUNT)
@@ -138,7 +138,7 @@ fn join(scene: &mut Scene, host: HostId, ids: &mut BTreeSet<StoreId>) -> Result<
     Ok(())
 }
 
-/// Starts these machines with empty disks, and waits until every region has three equal copies.
+/// Starts these machines with empty disks, and waits until every region has three equal replicas.
 fn grow(mut scene: Scene, empty: &[HostId]) -> Result<World, Violation> {
     empty.iter().try_for_each(|host| join(&mut scene, *host, &mut BTreeSet::new()))?;
     pass(&mut scene, 20 * SECOND)?;

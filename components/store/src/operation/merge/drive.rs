@@ -254,7 +254,7 @@ fn find_step_of_source(
     if !peer.is_leader() {
         return None;
     }
-    if peer.group().persisted_index() >= frozen && peer.copies(now, frozen).check_all().is_ok() {
+    if peer.group().persisted_index() >= frozen && peer.replicas(now, frozen).check_all().is_ok() {
         return Some(MergeStep::Seal);
     }
     let epoch = peer.region()?.epoch;
@@ -277,9 +277,9 @@ pub(super) fn on_freeze_wanted(peer: &mut impl Context, now: Instant, request: F
     }
 }
 
-/// Returns whether every copy counts, and has nearly the whole log.
+/// Returns whether every replica counts, and has nearly the whole log.
 fn are_peers_near(peer: &impl Context, now: Instant) -> bool {
-    peer.copies(now, peer.near_index()).check_all().is_ok()
+    peer.replicas(now, peer.near_index()).check_all().is_ok()
 }
 
 /// Proposes a step, if this peer leads and knows all region commands before it. The next look repeats it otherwise.

@@ -96,7 +96,7 @@ pub(super) fn on_force(host: &mut Host<'_, impl Peers>, now: Now, region_id: Reg
     host.peers.touch(region_id);
 }
 
-/// Records the beginning of a region for keys whose every copy was lost, with the first state of its peer.
+/// Records the beginning of a region for keys whose every replica was lost, with the first state of its peer.
 pub(super) fn on_bootstrap(host: &mut Host<'_, impl Peers>, region: Region) {
     let region_id = region.id;
     let Some(me) = region.find_peer_on(host.shared.ident.store_id) else { return };

@@ -72,11 +72,11 @@ pub(in crate::operation) fn send_snapshot(
     to: PeerId,
     out: &mut RoundOutput,
 ) {
-    if peer.is_quarantined() || peer.keeps_copy_of(to) {
+    if peer.is_quarantined() || peer.keeps_replica_of(to) {
         peer.report_snapshot(now, to, raft::SnapshotOutcome::Failed);
     } else if let Some(to) = peer.find_identity(to) {
         let (from, term) = (peer.me(), peer.group().term());
-        let is_repair = peer.lacks_copies(now);
+        let is_repair = peer.lacks_replicas(now);
         let wanted = Wanted { region_id: peer.region_id(), from, to, term, is_repair };
         out.operations.snapshots.push(SnapshotMail::Send(wanted));
     }

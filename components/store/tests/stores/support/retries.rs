@@ -106,7 +106,7 @@ fn a_region_that_stays_too_large_sends_nothing() {
 fn a_full_store_that_needs_a_snapshot_gets_no_message_even_as_the_only_follower() {
     let mut cluster = fortified();
     cluster.cut(THIRD);
-    assert!(!crate::copies::keeps_log(&mut cluster, "z"));
+    assert!(!crate::replicas::keeps_log(&mut cluster, "z"));
     cluster.is_forgetful = true;
     cluster.set_free_bytes(THIRD, 0);
     cluster.heal(THIRD);

@@ -266,7 +266,7 @@ fn orphan() -> OrphanPeer {
     OrphanPeer { region_id: RegionId(7), peer_id: PeerId(71), epoch: Epoch::FIRST, start_key: "a".into() }
 }
 
-/// Its region may have a single copy, and cannot get another one on this store until the peer has ended.
+/// Its region may have a single replica, and cannot get another one on this store until the peer has ended.
 #[test]
 fn a_peer_whose_removal_is_unconfirmed_is_listed_with_the_next_heartbeat() {
     let mut bench = Bench::new();

@@ -173,7 +173,7 @@ pub fn next_step(plan: &RecoveryPlan, surveys: &[StoreSurvey]) -> Result<Step, R
             format!("{} regions have no leader yet, such as region {}", unserved.len(), first.region.id);
         return Ok(Step::Order { stage, orders: force(plan, &unserved) });
     }
-    // 5. Keys without a copy begin again.
+    // 5. Keys without a replica begin again.
     if !remains.holes.is_empty() {
         return Ok(fill_holes(plan, &remains, surveys, known));
     }

@@ -80,7 +80,7 @@ impl Cluster {
         voters.sort_unstable();
         self.check_stores(region, &voters)?;
         if matches!(change, RegionChange::SetStores(_)) {
-            self.check_copies(region, voters.len())?;
+            self.check_replicas(region, voters.len())?;
         }
         self.check_provisional(region, &voters)?;
         // A change of voters does not wait for the learner of a silent store, but removes it.
@@ -88,8 +88,8 @@ impl Cluster {
         Ok((region, Goal::on_stores(region, &voters, &learners)))
     }
 
-    /// Refuses a goal with fewer copies than the region has and should have.
-    fn check_copies(&self, region: &Region, count: usize) -> Result<()> {
+    /// Refuses a goal with fewer replicas than the region has and should have.
+    fn check_replicas(&self, region: &Region, count: usize) -> Result<()> {
         let wanted = self.voter_count();
         if count >= wanted || count >= voters_of(region).len() {
             return Ok(());

@@ -73,11 +73,11 @@ impl Cluster {
 
     /// Returns whether a region goes on with the peer on a store in quarantine, where it keeps its vote.
     pub(crate) fn may_quarantine(&self, region: &Region, store_id: StoreId) -> bool {
-        let copies = self.copies(region);
+        let replicas = self.replicas(region);
         region
             .peers
             .iter()
-            .any(|it| it.store_id != store_id && it.role == PeerRole::Voter && copies.counts(it))
+            .any(|it| it.store_id != store_id && it.role == PeerRole::Voter && replicas.counts(it))
     }
 
     /// Gives the regions of a split or a merge the worst result of those that had their keys.

@@ -67,7 +67,7 @@ impl Cluster {
                 txn,
             );
         };
-        // The leaders wait for copies that are behind, but know of no dispute.
+        // The leaders wait for replicas that are behind, but know of no dispute.
         if let Err(objection @ Objection::Disputed) = self.check_goal(target, &Goal::absorbing(source), true)
         {
             return self.draft_end(moved, OperationState::Failed, objection.to_string(), txn);

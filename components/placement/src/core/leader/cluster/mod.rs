@@ -5,13 +5,13 @@
 //! never changes a row in place: it adds the new row to a transaction.
 
 pub(super) mod changes;
-mod copies;
 mod damage;
 pub(super) mod goals;
 mod load;
 mod merges;
 mod progress;
 mod region_size;
+mod replicas;
 pub(super) mod reported;
 pub(super) mod retire;
 mod safe_points;

@@ -118,7 +118,7 @@ impl Cluster {
         ))
     }
 
-    /// Retires the id of a store that a recovery has fenced. Its copies are lost already, so only majorities count.
+    /// Retires the id of a store that a recovery has fenced. Its replicas are lost already, so only majorities count.
     pub(crate) fn retire_lost(&self, id: StoreId, txn: &mut Transaction) -> Result<()> {
         if self.is_live(id) {
             return Err(Error::Invalid(format!("store {id} is alive")));

@@ -22,7 +22,7 @@ impl Pins {
         if let RegionChange::Merge(other_id) = request.change {
             return self.check_merged_pins(cluster, [request.region_id, other_id], request.pin);
         }
-        let kind = if goal.leader().is_some() { PinKind::Leader } else { PinKind::Copies };
+        let kind = if goal.leader().is_some() { PinKind::Leader } else { PinKind::Replicas };
         if request.pin == PinTime::Default
             && let Some(pin) = self.lasting_pins(region.id).find(|pin| breaks(goal, region, pin))
         {
@@ -58,7 +58,7 @@ impl Pins {
     }
 }
 
-/// Returns the time for which the result of an order is pinned. Copies that placement must change again get no pin, because it
+/// Returns the time for which the result of an order is pinned. Replicas that placement must change again get no pin, because it
 /// would hold placement's choice.
 pub(crate) fn pin_time_of(
     cluster: &Cluster,
@@ -67,7 +67,8 @@ pub(crate) fn pin_time_of(
     goal: &Goal,
 ) -> Option<PinTime> {
     let moved = Region { peers: goal.peers().to_vec(), ..region.clone() };
-    let is_kept = || moved.peers.is_empty() || cluster.view_of_stores().obstacle_to_copies(&moved).is_none();
+    let is_kept =
+        || moved.peers.is_empty() || cluster.view_of_stores().obstacle_to_replicas(&moved).is_none();
     let has_pin = may_pin(region.id) && !matches!(request.change, RegionChange::Merge(_));
     has_pin.then(|| if is_kept() { request.pin } else { PinTime::NONE })
 }
@@ -114,7 +115,7 @@ fn check_pin(cluster: &Cluster, region: &Region, pin: &Pin, time: PinTime) -> Re
     let obstacle = match (pin.kind, pin.store_id) {
         _ if !time.is_demanded() => None,
         _ if !may_pin(region.id) => Some("balancing leaves the placement group alone".to_owned()),
-        (PinKind::Copies, _) => cluster.view_of_stores().obstacle_to_copies(region),
+        (PinKind::Replicas, _) => cluster.view_of_stores().obstacle_to_replicas(region),
         (PinKind::Leader, Some(id)) => cluster.view_of_stores().obstacle_to_leader(id),
         (PinKind::Split | PinKind::Leader, _) => None,
     };

@@ -20,8 +20,8 @@ impl Pins {
         }
     }
 
-    /// Names the pins against which an operation of placement changes the copies.
-    pub(crate) fn tell_overruled_copies(
+    /// Names the pins against which an operation of placement changes the replicas.
+    pub(crate) fn tell_overruled_replicas(
         &self,
         cluster: &Cluster,
         Operation { region_id, goal, why, .. }: &Operation,

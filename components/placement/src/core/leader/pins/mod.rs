@@ -176,7 +176,7 @@ fn may_pin(id: RegionId) -> bool {
 /// Returns the pin that an operation leaves if it ends now.
 pub(super) fn pin_of(cluster: &Cluster, operation: &Operation) -> Option<(Pin, PinTime)> {
     let (time, leader) = (operation.pin?, operation.goal.leader());
-    let kind = if leader.is_some() { PinKind::Leader } else { PinKind::Copies };
+    let kind = if leader.is_some() { PinKind::Leader } else { PinKind::Replicas };
     Some((new_pin(cluster, kind, leader, time, &operation.author), time))
 }
 

@@ -1,5 +1,5 @@
 //! Damaged peers: those that their stores report, and those that the scrub has convicted. Damage lies unseen, so the
-//! other copies first prove by a digest that they are whole. Then the placement leader orders the quarantine, and the scheduler
+//! other replicas first prove by a digest that they are whole. Then the placement leader orders the quarantine, and the scheduler
 //! removes the peer.
 
 use types::{DamagedPeer, Digest, PeerRole, RegionId, StoreId};
@@ -28,7 +28,7 @@ impl Scrubber<'_> {
         };
         let damaged: Vec<_> = damaged.into_iter().filter(is_member).collect();
         for peer in &damaged {
-            // The copy that takes its place is compared too.
+            // The replica that takes its place is compared too.
             self.scrubs.want(peer.region_id);
             if peer.is_quarantined {
                 self.timers.schedule_soon(self.cluster.now);
@@ -39,17 +39,17 @@ impl Scrubber<'_> {
         self.scrubs.spare = ids.filter(|id| self.scrubs.spare.contains(id)).collect();
     }
 
-    /// Begins to compare the other copies of regions with a damaged peer. Their digests also show that a majority commits their log.
-    pub(super) fn prove_other_copies(&mut self, txn: &Transaction) {
+    /// Begins to compare the other replicas of regions with a damaged peer. Their digests also show that a majority commits their log.
+    pub(super) fn prove_other_replicas(&mut self, txn: &Transaction) {
         let scrubs = &self.scrubs;
         let members_of = |damaged: &DamagedPeer| {
             let region = self.cluster.find_region(damaged.region_id)?;
             region.find_peer(damaged.peer_id)?;
-            let copies = self.cluster.copies(region);
+            let replicas = self.cluster.replicas(region);
             let members: Vec<_> = region
                 .peers
                 .iter()
-                .filter(|it| it.role == PeerRole::Voter && copies.counts(it))
+                .filter(|it| it.role == PeerRole::Voter && replicas.counts(it))
                 .map(|it| it.id)
                 .collect();
             let is_known = scrubs.disputes.get(&region.id).is_some_and(|(_, last)| *last == members)

@@ -17,7 +17,7 @@ pub(super) enum Judgement {
     Split(Vec<Vec<PeerId>>),
 }
 
-/// Compares digests. A peer that has copied rows since all copies were last equal is no witness: it may have copied the damage.
+/// Compares digests. A peer that has copied rows since all replicas were last equal is no witness: it may have copied the damage.
 pub(super) fn judge(region: &Region, digests: &[Digest], before: Verified) -> Judgement {
     let mut groups: BTreeMap<u64, Vec<&Digest>> = BTreeMap::new();
     digests.iter().for_each(|digest| groups.entry(digest.hash).or_default().push(digest));
@@ -31,7 +31,7 @@ pub(super) fn judge(region: &Region, digests: &[Digest], before: Verified) -> Ju
     let is_unproven = |id: &PeerId| !digests.iter().any(|it| it.peer_id == *id && is_own(it));
     let unproven: Vec<_> = region.peers.iter().map(|peer| peer.id).filter(is_unproven).collect();
     match groups.as_slice() {
-        // An operator who leaves one copy has named the right one.
+        // An operator who leaves one replica has named the right one.
         [all]
             if before.is_disputed
                 && region.peers.len() > 1
@@ -48,7 +48,7 @@ pub(super) fn judge(region: &Region, digests: &[Digest], before: Verified) -> Ju
     }
 }
 
-/// Returns whether a peer has taken no snapshot since all copies were last equal.
+/// Returns whether a peer has taken no snapshot since all replicas were last equal.
 pub(super) fn is_independent(digest: &Digest, before: Verified) -> bool {
     (Digest::ALWAYS..=before.equal_at().max(Digest::ALWAYS)).contains(&digest.own_since)
 }

@@ -55,7 +55,7 @@ pub(super) struct Scrubs {
     suspects: BTreeMap<RegionId, PeerId>,
     /// Those that were outvoted twice, until they are removed.
     convicted: BTreeMap<RegionId, PeerId>,
-    /// The damaged peers beside which another copy has since been read whole.
+    /// The damaged peers beside which another replica has since been read whole.
     spare: BTreeSet<PeerId>,
     /// The peers of each disputed region at its last comparison, and those that took part.
     disputes: BTreeMap<RegionId, (Epoch, Vec<PeerId>)>,
@@ -165,7 +165,7 @@ impl Scrubber<'_> {
         let asked = scrubs.asked.iter().filter(|(_, (_, answer))| answer.verdict == Verdict::Pending);
         let asked: Vec<_> = asked.map(|(id, _)| *id).collect();
         asked.into_iter().for_each(|region_id| self.begin_asked(region_id, txn));
-        self.prove_other_copies(txn);
+        self.prove_other_replicas(txn);
         self.compare_before_moves(txn);
         if self.scrubs.repeat_at <= now {
             self.repeat(txn);
@@ -202,7 +202,7 @@ impl Scrubber<'_> {
         self.announce_disputes();
         let running: Vec<_> = self.scrubs.runs.keys().copied().collect();
         running.into_iter().for_each(|region_id| self.order_digest(region_id));
-        // An operator may have removed the wrong copy.
+        // An operator may have removed the wrong replica.
         let changed = self.scrubs.disputes.extract_if(.., |id, (epoch, _)| {
             self.cluster.find_region(*id).is_none_or(|it| it.epoch != *epoch)
         });
@@ -265,7 +265,7 @@ impl Scrubber<'_> {
     fn begin_if_healthy(&mut self, region_id: RegionId, is_urgent: bool, txn: &Transaction) -> bool {
         let Some(region) = self.cluster.find_region(region_id) else { return false };
         let is_healthy = self.cluster.reported.leader_store(region).is_some()
-            && self.cluster.copies(region).check_all().is_ok()
+            && self.cluster.replicas(region).check_all().is_ok()
             && !self.scrubs.convicted.contains_key(&region_id);
         is_healthy && self.begin_run(region_id, is_urgent, txn)
     }
@@ -281,7 +281,7 @@ impl Scrubber<'_> {
         }
     }
 
-    /// Begins a comparison of all copies, unless they are changing.
+    /// Begins a comparison of all replicas, unless they are changing.
     fn begin_run(&mut self, region_id: RegionId, is_urgent: bool, txn: &Transaction) -> bool {
         let region = self.cluster.find_region(region_id);
         let region = region.filter(|_| self.cluster.operations.find_by_region(region_id).is_none());

@@ -81,11 +81,11 @@ impl Scrubber<'_> {
 
     /// Returns whether the comparison before a move is judged by these digests, although some are missing.
     pub(super) fn has_move_waited_enough(&self, run: &Run, digests: &[Digest]) -> bool {
-        let (now, copies) = (self.cluster.now.monotonic, self.cluster.copies(&run.region));
+        let (now, replicas) = (self.cluster.now.monotonic, self.cluster.replicas(&run.region));
         let is_expected = |peer: &PeerIdentity| {
             run.members.contains(&peer.id)
                 && is_missing(peer, digests)
-                && copies.counts(peer)
+                && replicas.counts(peer)
                 && !self.cluster.reported.load(peer.store_id).is_unfit
         };
         run.before_move.is_some_and(|it| now >= it.grace_until)

@@ -34,7 +34,7 @@ impl Scrubber<'_> {
             (Some(damaged), _) => damaged,
             (None, Some(_)) if self.has_move_waited_enough(run, most) => self.compare(run, most, txn),
             (None, Some(_)) if self.cluster.now.monotonic < *deadline => return false,
-            // A store that cannot send a digest must not keep the others from proving their copies.
+            // A store that cannot send a digest must not keep the others from proving their replicas.
             (None, Some(_)) if members.len() < region.peers.len() && !most.is_empty() => {
                 self.compare(run, most, txn)
             }
@@ -62,7 +62,7 @@ impl Scrubber<'_> {
         txn: &mut Transaction,
     ) -> Judgement {
         let (before, scrubs) = (self.cluster.verified_of(region.id), &mut self.scrubs);
-        // A conviction has decided the dispute, if the wrong copy is out of the way.
+        // A conviction has decided the dispute, if the wrong replica is out of the way.
         let is_decided = scrubs
             .convicted
             .get(&region.id)

@@ -112,10 +112,14 @@ impl Fleet {
         );
         for at in 0..region_count {
             let (id, per_zone) = (10_000 + 4 * at, store_count / ZONE_COUNT);
-            let row = |copy: u64| (at / ZONE_COUNT + draw(at / store_count * 3 + copy, per_zone)) % per_zone;
+            let row =
+                |replica: u64| (at / ZONE_COUNT + draw(at / store_count * 3 + replica, per_zone)) % per_zone;
             let mut peers: Vec<_> = (0..3)
-                .map(|copy| {
-                    voter(id + 1 + copy, FIRST_STORE + row(copy) * ZONE_COUNT + (at + copy) % ZONE_COUNT)
+                .map(|replica| {
+                    voter(
+                        id + 1 + replica,
+                        FIRST_STORE + row(replica) * ZONE_COUNT + (at + replica) % ZONE_COUNT,
+                    )
                 })
                 .collect();
             let (leader, end) = (peers[0].store_id, (at + 1) % region_count * WIDTH);
@@ -349,7 +353,7 @@ impl Fleet {
     fn sum_by_store(&self, parts: impl Iterator<Item = (StoreId, u64)>, first: u64) -> Vec<u64> {
         let live = self.stores.iter().filter(|(_, store)| !store.is_silent);
         let mut sums: BTreeMap<_, _> = live.map(|(id, _)| (*id, first)).collect();
-        parts.for_each(|(id, part)| *sums.get_mut(&id).expect("no copy is on a lost store") += part);
+        parts.for_each(|(id, part)| *sums.get_mut(&id).expect("no replica is on a lost store") += part);
         sums.into_values().collect()
     }
 
@@ -360,22 +364,22 @@ impl Fleet {
                 region.peers.iter().map(|peer| self.stores[&peer.store_id].record.location()[0]).collect();
             assert!(zones.len() >= 3, "{region:?}");
         }
-        let copies = self
+        let replicas = self
             .regions
             .values()
             .flat_map(|led| led.region.peers.iter().map(|peer| (peer.store_id, led.size_bytes)));
-        self.sum_by_store(copies, 0)
+        self.sum_by_store(replicas, 0)
     }
 
     fn load_by_store(&self) -> Vec<u64> {
-        let copies = self.hot_regions().flat_map(|(led, keys)| {
+        let replicas = self.hot_regions().flat_map(|(led, keys)| {
             let rate = (keys.end - keys.start) * self.hot.1;
             led.region
                 .peers
                 .iter()
                 .map(move |peer| (peer.store_id, if peer.store_id == led.leader { rate } else { rate / 4 }))
         });
-        self.sum_by_store(copies, 2_000)
+        self.sum_by_store(replicas, 2_000)
     }
 }
 

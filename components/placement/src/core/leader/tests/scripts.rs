@@ -50,7 +50,7 @@ pub(super) const CLUSTER: &str = "register b; register c; register d; balance of
 /// Three stores. The placement group is complete, so the scheduler has begun to give region 2 its voters.
 const GROWING: &str = "founded; register b; register c; region 1: a* b c; report";
 
-/// Eight regions of three copies. Each of four stores lacks a peer of two of them.
+/// Eight regions of three replicas. Each of four stores lacks a peer of two of them.
 const SPREAD: &str = "split 2 into 8; region 2: b* c d; region 3: a* c d; region 4: a* b d; \
     region 6: b* c d; region 7: a* c d; region 8: a* b d; report; obey-all";
 

@@ -1,4 +1,4 @@
-//! The copies on the stores of a script: their damage, their digests, and their quarantines.
+//! The replicas on the stores of a script: their damage, their digests, and their quarantines.
 
 use types::{DamagedPeer, Digest, Index};
 
@@ -47,7 +47,7 @@ impl Disks {
 impl Cluster {
     /// Runs a command about damage. `None`: it is another one.
     ///
-    /// - `rot 2 b 7` gives a copy that hash, `unreadable 2 b` lets its store find damage, and `copied 2 b` lets it take a snapshot.
+    /// - `rot 2 b 7` gives a replica that hash, `unreadable 2 b` lets its store find damage, and `copied 2 b` lets it take a snapshot.
     /// - `compare` finishes the comparisons that were ordered, as those before moves, without a change of the time.
     /// - `mute b c` names all stores that send no digests.
     /// - `verify 2` works until there is a verdict. `verified` shows the age of each region's last sound comparison.

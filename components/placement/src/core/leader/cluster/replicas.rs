@@ -1,10 +1,10 @@
 //! The check that a region can spare the replicas that a goal removes.
 //!
-//! Any move, merge or repair could drop a majority, or the last correct replica. [`types::Copies`] has the rule, and this
+//! Any move, merge or repair could drop a majority, or the last correct replica. [`types::ReplicaSet`] has the rule, and this
 //! module supplies its facts from the reports. No operation begins against an objection, and a running move is checked again
 //! with every transaction.
 
-use types::{Copies, CopyFacts, Goal, Objection, PeerId, PeerIdentity, Region};
+use types::{Goal, Objection, PeerId, PeerIdentity, Region, ReplicaFacts, ReplicaSet};
 
 use super::Cluster;
 use crate::core::{
@@ -13,23 +13,23 @@ use crate::core::{
 };
 
 impl Cluster {
-    /// Returns the copies of a region by the reports of its leader and its stores, without regard to a dispute.
-    pub(crate) fn copies<'a>(
+    /// Returns the replicas of a region by the reports of its leader and its stores, without regard to a dispute.
+    pub(crate) fn replicas<'a>(
         &'a self,
         region: &'a Region,
-    ) -> Copies<'a, impl Fn(&PeerIdentity) -> CopyFacts> {
+    ) -> ReplicaSet<'a, impl Fn(&PeerIdentity) -> ReplicaFacts> {
         let [down, pending] = self.reported.troubled_peers(region);
-        let facts = move |&PeerIdentity { id, store_id, .. }: &PeerIdentity| CopyFacts {
+        let facts = move |&PeerIdentity { id, store_id, .. }: &PeerIdentity| ReplicaFacts {
             is_heard: self.may_be_live(store_id)
                 && !self.reported.is_suspected(store_id)
                 && !down.contains(&id),
             is_current: !pending.contains(&id),
             is_whole: !self.reported.damage.contains(region.id, id),
         };
-        Copies { peers: &region.peers, is_disputed: false, facts }
+        ReplicaSet { peers: &region.peers, is_disputed: false, facts }
     }
 
-    /// Checks that a region can spare the copies that a goal takes. In a dispute it can spare only those that an operator
+    /// Checks that a region can spare the replicas that a goal takes. In a dispute it can spare only those that an operator
     /// removes. A drain names none: its store may be the right one.
     pub(crate) fn check_goal(
         &self,
@@ -40,17 +40,18 @@ impl Cluster {
         let is_disputed = |region: &Region| self.verified_of(region.id).is_disputed;
         if let Some((source_id, _)) = goal.absorbs() {
             let mut both = self.find_region(source_id).into_iter().chain([region]);
-            return both
-                .try_for_each(|it| Copies { is_disputed: is_disputed(it), ..self.copies(it) }.check_all());
+            return both.try_for_each(|it| {
+                ReplicaSet { is_disputed: is_disputed(it), ..self.replicas(it) }.check_all()
+            });
         } else if goal.has_peers_of(region) {
             return Ok(());
         }
-        let copies = Copies { is_disputed: is_disputed(region), ..self.copies(region) };
-        self.reported.link_reports.links().check_change(&copies, goal.peers())?;
+        let replicas = ReplicaSet { is_disputed: is_disputed(region), ..self.replicas(region) };
+        self.reported.link_reports.links().check_change(&replicas, goal.peers())?;
         if is_of_operator {
-            copies.check_named_change(goal.peers())
+            replicas.check_named_change(goal.peers())
         } else {
-            copies.check_change(goal.peers())
+            replicas.check_change(goal.peers())
         }
     }
 
@@ -61,16 +62,16 @@ impl Cluster {
             return None;
         }
         // A store that has only missed a few heartbeats is not lost, so dropping its replica is no repair.
-        let known = self.copies(region);
-        let facts = |peer: &PeerIdentity| CopyFacts {
+        let known = self.replicas(region);
+        let facts = |peer: &PeerIdentity| ReplicaFacts {
             is_heard: self.may_be_live(peer.store_id) && self.registry.member(peer.store_id).is_ok(),
             ..(known.facts)(peer)
         };
-        Copies { peers: &region.peers, is_disputed: self.verified_of(region.id).is_disputed, facts }
+        ReplicaSet { peers: &region.peers, is_disputed: self.verified_of(region.id).is_disputed, facts }
             .to_compare_before(operation.goal.peers())
     }
 
-    /// Ends an operation for which the region's leader would wait in vain, so that the scheduler can choose other copies.
+    /// Ends an operation for which the region's leader would wait in vain, so that the scheduler can choose other replicas.
     pub(crate) fn objected(
         &self,
         operation: &Operation,
@@ -83,7 +84,7 @@ impl Cluster {
             Objection::NoMajority => false,
             Objection::NoMajorityLeft
             | Objection::Disconnected
-            | Objection::LastCopy
+            | Objection::LastReplica
             | Objection::Unreliable(_)
             | Objection::Corrupt(_) => {
                 self.reported.time_without_progress(self.now, operation.id) >= OBJECTION_WAIT

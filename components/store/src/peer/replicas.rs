@@ -1,8 +1,8 @@
-//! A leader's facts about the copies of its region. Placement decides on reports that are seconds old, so the leader asks
-//! [`Copies`] again before it proposes a step.
+//! A leader's facts about the replicas of its region. Placement decides on reports that are seconds old, so the leader asks
+//! [`ReplicaSet`] again before it proposes a step.
 
 use raft::{Message, MessageBody, Replication};
-use types::{Copies, CopyFacts, Index, Instant, Objection, PeerId, PeerIdentity, PeerRole};
+use types::{Index, Instant, Objection, PeerId, PeerIdentity, PeerRole, ReplicaFacts, ReplicaSet};
 
 use super::{Peer, shows_log};
 use crate::{
@@ -12,12 +12,16 @@ use crate::{
 };
 
 impl Members for Peer {
-    fn copies(&self, now: Instant, asked_at: Index) -> Copies<'_, impl Fn(&PeerIdentity) -> CopyFacts> {
+    fn replicas(
+        &self,
+        now: Instant,
+        asked_at: Index,
+    ) -> ReplicaSet<'_, impl Fn(&PeerIdentity) -> ReplicaFacts> {
         let (others, due) = (self.group.status().peers, asked_at.max(self.due_index()));
         let facts = move |peer: &PeerIdentity| {
             // The status lacks only the leader itself, and peers that are still to be added.
             let other = others.iter().find(|other| other.id == peer.id);
-            CopyFacts {
+            ReplicaFacts {
                 // A peer that has acknowledged nothing in this term has not been heard, whatever the time says.
                 is_heard: other.is_none_or(|it| {
                     it.match_index > Index(0) && self.group.answered_at(it.id) >= Some(now - SILENT_AFTER)
@@ -28,29 +32,29 @@ impl Members for Peer {
             }
         };
         let peers = self.group.configurations().last().map_or(&[][..], |(_, change)| &change.peers);
-        Copies { peers, is_disputed: false, facts }
+        ReplicaSet { peers, is_disputed: false, facts }
     }
 
-    fn lacks_copies(&self, now: Instant) -> bool {
-        let copies = self.copies(now, Index(0));
-        copies.count() < copies.peers.iter().filter(|peer| peer.role == PeerRole::Voter).count().max(3)
+    fn lacks_replicas(&self, now: Instant) -> bool {
+        let replicas = self.replicas(now, Index(0));
+        replicas.count() < replicas.peers.iter().filter(|peer| peer.role == PeerRole::Voter).count().max(3)
     }
 
     fn check_split(&self, now: Instant) -> Result<(), Objection> {
-        let copies = self.copies(now, Index(0));
+        let replicas = self.replicas(now, Index(0));
         // A leader that has just woken has no recent answers, so the heartbeats between the stores decide.
-        let facts = |peer: &PeerIdentity| CopyFacts {
+        let facts = |peer: &PeerIdentity| ReplicaFacts {
             is_heard: !self.avoided.unreachable.contains(&peer.store_id),
-            ..(copies.facts)(peer)
+            ..(replicas.facts)(peer)
         };
-        Copies { peers: copies.peers, is_disputed: self.is_disputed(), facts }.check_split()
+        ReplicaSet { peers: replicas.peers, is_disputed: self.is_disputed(), facts }.check_split()
     }
 
     fn is_disputed(&self) -> bool {
         self.hints.iter().any(|hints| hints.is_disputed)
     }
 
-    fn keeps_copy_of(&self, id: PeerId) -> bool {
+    fn keeps_replica_of(&self, id: PeerId) -> bool {
         self.is_disputed()
             && self.group.configuration().is_voter(id)
             && self.hints.iter().all(|hints| !hints.empty_peers.contains(&id))

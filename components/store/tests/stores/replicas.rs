@@ -1,4 +1,4 @@
-//! Copies that do not count: those that are silent, behind, diverged, or from an older directory.
+//! Replicas that do not count: those that are silent, behind, diverged, or from an older directory.
 
 use std::time::Duration;
 
@@ -190,7 +190,7 @@ fn in_a_dispute_a_follower_catches_up_by_the_log() {
         assert_eq!(cluster.stored(THIRD, "a") == cluster.stored(FIRST, "a"), is_disputed);
         // The recorded messages hold memory of their senders.
         cluster.sent.clear();
-        // An operator removes it, also beside a damaged copy.
+        // An operator removes it, also beside a damaged replica.
         let goal = cluster.region(FIRST).peers[..2].to_vec();
         assert_eq!(cluster.admin(SECOND, AdminAction::Quarantine(goal[1].id)), Ok(()));
         assert_eq!(cluster.put(FIRST, "a", "3"), Ok(Outcome::Done));

@@ -1,4 +1,4 @@
-//! Faults that leave a region one good copy, or make a bad one look good.
+//! Faults that leave a region one good replica, or make a bad one look good.
 
 use std::{fs, process::Command};
 
@@ -124,7 +124,7 @@ async fn kills_moves_merges_and_flipped_bits_at_once_leave_every_region_sound() 
         let ([damaged, killed], number) = ([round % 3, (round + 1) % 3], round as u64);
         cluster.split_at(&[format!("key-{:06}", 50)]).await?;
         flip_in_file(&cluster, damaged, &noise(number, 2_000))?;
-        // With three stores a copy moves by leaving its store and coming back.
+        // With three stores a replica moves by leaving its store and coming back.
         let (right, store_id) = (client.find_region(key(50)).await?.id, cluster.store_id(damaged).await?);
         insist(&cluster, &format!("region remove-peer {right} --on {store_id} --yes --detach")).await?;
         cluster.kill(killed)?;

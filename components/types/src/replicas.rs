@@ -1,13 +1,13 @@
-//! The one place that says which copies of a region count, and whether the region can spare one.
+//! The one place that says which replicas of a region count, and whether the region can spare one.
 //!
-//! A copy *counts* if it is heard, whole and undisputed, and has what was committed when the question was asked. Placement, the
+//! A replica *counts* if it is heard, whole and undisputed, and has what was committed when the question was asked. Placement, the
 //! region's leader and the operator's commands each bring the facts that they have.
 
 use crate::{PeerId, PeerIdentity, PeerRole, StoreId};
 
-/// The facts about one copy.
+/// The facts about one replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct CopyFacts {
+pub struct ReplicaFacts {
     pub is_heard: bool,
     /// True if its log has what was committed when the question was asked.
     pub is_current: bool,
@@ -15,15 +15,15 @@ pub struct CopyFacts {
     pub is_whole: bool,
 }
 
-/// The copies of a region, with a function that returns the facts about each.
-pub struct Copies<'a, F> {
+/// The replicas of a region, with a function that returns the facts about each.
+pub struct ReplicaSet<'a, F> {
     pub peers: &'a [PeerIdentity],
     /// True if they differ, and it is not known which are right.
     pub is_disputed: bool,
     pub facts: F,
 }
 
-/// The reason why a region keeps its copies as they are.
+/// The reason why a region keeps its replicas as they are.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Objection {
     #[error(
@@ -37,7 +37,7 @@ pub enum Objection {
     #[error("the voters that it would keep cannot reach each other: `sheaf check` names the broken links")]
     Disconnected,
     #[error("it would keep no replica that is reachable, intact and up to date")]
-    LastCopy,
+    LastReplica,
     #[error("it would have to rely on its replica on store {0}, which is unresponsive, behind or corrupt")]
     Unreliable(StoreId),
     #[error(
@@ -47,25 +47,25 @@ pub enum Objection {
     Corrupt(StoreId),
 }
 
-impl CopyFacts {
-    /// The facts about a copy without a flaw.
-    pub const SOUND: CopyFacts = CopyFacts { is_heard: true, is_current: true, is_whole: true };
+impl ReplicaFacts {
+    /// The facts about a replica without a flaw.
+    pub const SOUND: ReplicaFacts = ReplicaFacts { is_heard: true, is_current: true, is_whole: true };
 
-    /// Returns the copy's worth to its region. Of too many copies, those of the least worth go.
+    /// Returns the replica's worth to its region. Of too many replicas, those of the least worth go.
     #[must_use]
     pub fn worth(self) -> u8 {
         match self {
-            CopyFacts::SOUND => 3,
-            CopyFacts { is_whole: false, .. } => 0,
-            CopyFacts { is_heard: false, .. } => 1,
-            CopyFacts { is_current: false, .. } => 2,
+            ReplicaFacts::SOUND => 3,
+            ReplicaFacts { is_whole: false, .. } => 0,
+            ReplicaFacts { is_heard: false, .. } => 1,
+            ReplicaFacts { is_current: false, .. } => 2,
         }
     }
 }
 
-impl<F: Fn(&PeerIdentity) -> CopyFacts> Copies<'_, F> {
+impl<F: Fn(&PeerIdentity) -> ReplicaFacts> ReplicaSet<'_, F> {
     pub fn counts(&self, peer: &PeerIdentity) -> bool {
-        !self.is_disputed && (self.facts)(peer) == CopyFacts::SOUND
+        !self.is_disputed && (self.facts)(peer) == ReplicaFacts::SOUND
     }
 
     /// Returns the number of voters that count. One that a joint configuration is about to drop does not.
@@ -73,7 +73,7 @@ impl<F: Fn(&PeerIdentity) -> CopyFacts> Copies<'_, F> {
         voters(self.peers).filter(|peer| self.counts(peer)).count()
     }
 
-    /// Returns whether the copies that count are a majority without those on some stores.
+    /// Returns whether the replicas that count are a majority without those on some stores.
     pub fn can_spare(&self, is_gone: impl Fn(StoreId) -> bool) -> bool {
         has_majority(self.peers, |peer| !is_gone(peer.store_id) && self.counts(peer))
     }
@@ -84,7 +84,7 @@ impl<F: Fn(&PeerIdentity) -> CopyFacts> Copies<'_, F> {
             || !voters(self.peers).map(&self.facts).any(|it| it.is_heard && it.is_whole)
     }
 
-    /// Checks that every copy counts. A merge needs that: it gives a region the flaws of both.
+    /// Checks that every replica counts. A merge needs that: it gives a region the flaws of both.
     pub fn check_all(&self) -> Result<(), Objection> {
         match self.peers.iter().find(|peer| !self.counts(peer)) {
             None => Ok(()),
@@ -103,7 +103,7 @@ impl<F: Fn(&PeerIdentity) -> CopyFacts> Copies<'_, F> {
     pub fn check_split(&self) -> Result<(), Objection> {
         let corrupt = voters(self.peers).find(|peer| !(self.facts)(peer).is_whole);
         let absent =
-            voters(self.peers).find(|peer| self.is_disputed && (self.facts)(peer) != CopyFacts::SOUND);
+            voters(self.peers).find(|peer| self.is_disputed && (self.facts)(peer) != ReplicaFacts::SOUND);
         match (corrupt, absent) {
             (Some(peer), _) => Err(Objection::Corrupt(peer.store_id)),
             (None, Some(peer)) => Err(Objection::Unreliable(peer.store_id)),
@@ -115,7 +115,7 @@ impl<F: Fn(&PeerIdentity) -> CopyFacts> Copies<'_, F> {
     /// one. `None`: no comparison is needed. So a repair, which drops only silent or corrupt replicas, never waits for one.
     pub fn to_compare_before(&self, goal: &[PeerIdentity]) -> Option<Vec<PeerId>> {
         let takes_part = |peer: &&PeerIdentity| {
-            let CopyFacts { is_heard, is_current, is_whole } = (self.facts)(peer);
+            let ReplicaFacts { is_heard, is_current, is_whole } = (self.facts)(peer);
             is_heard && is_whole && (is_current || peer.role != PeerRole::Learner)
         };
         let is_dropped = |peer: &PeerIdentity| voters(goal).all(|kept| kept.id != peer.id);
@@ -132,18 +132,18 @@ impl<F: Fn(&PeerIdentity) -> CopyFacts> Copies<'_, F> {
         if self.is_disputed { Err(Objection::Disputed) } else { self.check_named_change(goal) }
     }
 
-    /// Checks a change that an operator may have named. In a dispute the operator decides which copies go, and none may come.
+    /// Checks a change that an operator may have named. In a dispute the operator decides which replicas go, and none may come.
     pub fn check_named_change(&self, goal: &[PeerIdentity]) -> Result<(), Objection> {
         let is_new = |peer: &PeerIdentity| voters(self.peers).all(|voter| voter.id != peer.id);
-        let after = |peer: &PeerIdentity| if is_new(peer) { CopyFacts::SOUND } else { (self.facts)(peer) };
+        let after = |peer: &PeerIdentity| if is_new(peer) { ReplicaFacts::SOUND } else { (self.facts)(peer) };
         if self.is_disputed && !goal.iter().all(|peer| self.peers.contains(peer)) {
             return Err(Objection::Disputed);
         } else if !has_majority(self.peers, |peer| (self.facts)(peer).is_heard) {
             return Err(Objection::NoMajority);
-        } else if self.peers.iter().all(|peer| (self.facts)(peer) != CopyFacts::SOUND)
-            || voters(goal).all(|peer| after(peer) != CopyFacts::SOUND)
+        } else if self.peers.iter().all(|peer| (self.facts)(peer) != ReplicaFacts::SOUND)
+            || voters(goal).all(|peer| after(peer) != ReplicaFacts::SOUND)
         {
-            return Err(Objection::LastCopy);
+            return Err(Objection::LastReplica);
         } else if !has_majority(goal, |peer| after(peer).is_heard && after(peer).is_current) {
             return Err(Objection::NoMajorityLeft);
         } else if self.is_disputed {
@@ -187,45 +187,45 @@ mod tests {
     fn change(states: &str, goal: &[u64]) -> Result<(), Objection> {
         let facts = |peer: &PeerIdentity| {
             let is_not = |letter| !(0..).zip(states.chars()).any(|it| it == (peer.id.0, letter));
-            CopyFacts { is_heard: is_not('s'), is_current: is_not('b'), is_whole: is_not('d') }
+            ReplicaFacts { is_heard: is_not('s'), is_current: is_not('b'), is_whole: is_not('d') }
         };
-        Copies { peers: &on(0..states.len() as u64), is_disputed: states.contains('w'), facts }
+        ReplicaSet { peers: &on(0..states.len() as u64), is_disputed: states.contains('w'), facts }
             .check_named_change(&on(goal.iter().copied()))
     }
 
     #[test]
-    fn the_worst_copies_go_first() {
+    fn the_worst_replicas_go_first() {
         assert_eq!(change("...ss", &[0, 1, 2]), Ok(()));
         assert_eq!(change("...ss", &[0, 1, 3]), Err(Unreliable(StoreId(3))));
         assert_eq!(change("..bss", &[0, 1, 3]), Err(Unreliable(StoreId(3))));
         assert_eq!(change("...ss", &[0, 3, 4]), Err(NoMajorityLeft));
         assert_eq!(change("..d", &[0, 2]), Err(Unreliable(StoreId(2))));
-        assert_eq!(change("..s", &[1, 2, 7]), Ok(()), "a move leaves as many sound copies");
+        assert_eq!(change("..s", &[1, 2, 7]), Ok(()), "a move leaves as many sound replicas");
         assert_eq!(change(".ss", &[0]), Err(NoMajority));
     }
 
     #[test]
-    fn damaged_copies_vote_and_are_never_the_last_ones() {
+    fn damaged_replicas_vote_and_are_never_the_last_ones() {
         assert_eq!(change(".dd", &[0, 1]), Ok(()));
-        assert_eq!(change(".dd", &[1, 2]), Err(LastCopy));
-        assert_eq!(change("ddd", &[0, 1, 7]), Err(LastCopy));
+        assert_eq!(change(".dd", &[1, 2]), Err(LastReplica));
+        assert_eq!(change("ddd", &[0, 1, 7]), Err(LastReplica));
         assert_eq!(change(".ds", &[0, 2]), Err(NoMajorityLeft));
     }
 
     #[test]
-    fn an_operator_ends_a_dispute_beside_a_damaged_copy() {
+    fn an_operator_ends_a_dispute_beside_a_damaged_replica() {
         assert_eq!(change(".wd", &[0, 2]), Ok(()));
         assert_eq!(change("wbd", &[0, 2]), Ok(()), "no snapshot brings the second one up to date");
-        assert_eq!(change("wbd", &[1, 2]), Err(LastCopy));
+        assert_eq!(change("wbd", &[1, 2]), Err(LastReplica));
         assert_eq!(change(".ws", &[0, 2]), Err(NoMajorityLeft));
         assert_eq!(change(".w.", &[0, 2, 7]), Err(Disputed));
     }
 
     #[test]
-    fn no_copy_of_a_disputed_region_counts() {
-        let copies =
-            Copies { peers: &on(0..3), is_disputed: true, facts: |_: &PeerIdentity| CopyFacts::SOUND };
-        assert_eq!((copies.count(), copies.can_spare(|_| false)), (0, false));
-        assert_eq!([copies.check_all(), copies.check_change(&on(0..4))], [Err(Disputed); 2]);
+    fn no_replica_of_a_disputed_region_counts() {
+        let replicas =
+            ReplicaSet { peers: &on(0..3), is_disputed: true, facts: |_: &PeerIdentity| ReplicaFacts::SOUND };
+        assert_eq!((replicas.count(), replicas.can_spare(|_| false)), (0, false));
+        assert_eq!([replicas.check_all(), replicas.check_change(&on(0..4))], [Err(Disputed); 2]);
     }
 }
