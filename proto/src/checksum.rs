@@ -21,7 +21,7 @@ static IS_STORE: AtomicBool = AtomicBool::new(false);
 /// The error of a message that has changed on its way.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("a message was corrupted in transit: its checksum is wrong or missing")]
-pub(crate) struct Damaged;
+pub(crate) struct Corrupt;
 
 /// Lets all further requests of this process carry checksums.
 pub fn send_as_store() {
@@ -42,19 +42,19 @@ pub fn field_for(message: &[u8]) -> [u8; FIELD_BYTES] {
 }
 
 /// Checks an encoded message. Returns the length of its checksum's field, or zero if it has none.
-pub(crate) fn check(message: &[u8], is_required: bool) -> Result<usize, Damaged> {
+pub(crate) fn check(message: &[u8], is_required: bool) -> Result<usize, Corrupt> {
     match message.split_first_chunk::<FIELD_BYTES>() {
-        // Half of the key and the right hash show a damaged key. Other messages are not worth hashing.
+        // Half of the key and the right hash show a corrupt key. Other messages are not worth hashing.
         Some((field @ ([KEY_LOW, ..] | [_, KEY_HIGH, ..]), rest))
             if field[KEY.len()..] == field_for(rest)[KEY.len()..] =>
         {
             if field.starts_with(&KEY) {
                 Ok(FIELD_BYTES)
             } else {
-                Err(Damaged)
+                Err(Corrupt)
             }
         }
-        _ if is_required || message.starts_with(&KEY) => Err(Damaged),
+        _ if is_required || message.starts_with(&KEY) => Err(Corrupt),
         _ => Ok(0),
     }
 }
@@ -71,13 +71,13 @@ mod tests {
         let sent = [&field_for(&plain)[..], &plain].concat();
         assert_eq!(
             [check(&sent, true), check(&plain, false), check(&plain, true)],
-            [Ok(10), Ok(0), Err(Damaged)]
+            [Ok(10), Ok(0), Err(Corrupt)]
         );
         assert_eq!(Hello::decode(&*sent).as_ref(), Ok(&hello), "any reader skips the field");
         for bit in 0..8 * sent.len() {
             let mut got = sent.clone();
             got[bit / 8] ^= 1 << (bit % 8);
-            assert_eq!([check(&got, false), check(&sent[..bit / 8], true)], [Err(Damaged); 2], "bit {bit}");
+            assert_eq!([check(&got, false), check(&sent[..bit / 8], true)], [Err(Corrupt); 2], "bit {bit}");
         }
     }
 }

@@ -7,7 +7,7 @@ use proto::{
     convert::{decode_command, decode_region_command, encode_command, encode_region_command},
     kvrpcpb::SheafToken,
 };
-use script::damaged;
+use script::corrupted;
 use types::{
     Chain, ClusterId, ClusterVersion, Command, CompareAndSwap, Condition, Epoch, Index, KeyRange, LogCommand,
     LogPosition, MergeCommand, MergeStep, Pair, PeerId, PeerIdentity, PeerRole, PlacementTxn, Region,
@@ -137,7 +137,7 @@ proptest! {
     }
 
     #[test]
-    fn any_bytes_are_refused_or_a_command(bytes in damaged(log_command().prop_map(|it| encode_command(it).into()))) {
+    fn any_bytes_are_refused_or_a_command(bytes in corrupted(log_command().prop_map(|it| encode_command(it).into()))) {
         if let Ok(command) = decode_command(bytes.into()) {
             prop_assert_eq!(decode_command(encode_command(command.clone())), Ok(command));
         }
@@ -150,7 +150,7 @@ proptest! {
 
     #[test]
     fn any_bytes_are_refused_or_a_region_command(
-        bytes in damaged(region_command().prop_map(|it| encode_region_command(it).into())),
+        bytes in corrupted(region_command().prop_map(|it| encode_region_command(it).into())),
     ) {
         if let Ok(command) = decode_region_command(bytes.into()) {
             prop_assert_eq!(decode_region_command(encode_region_command(command.clone())), Ok(command));
@@ -163,7 +163,7 @@ proptest! {
     }
 
     #[test]
-    fn any_bytes_are_refused_or_a_token_that_has_an_order(bytes in damaged(token().prop_map(encode_token)), other in token()) {
+    fn any_bytes_are_refused_or_a_token_that_has_an_order(bytes in corrupted(token().prop_map(encode_token)), other in token()) {
         if let Some(token) = decode_token(&bytes) {
             prop_assert!(token.includes(&token));
             if token.includes(&other) && other.includes(&token) {

@@ -290,8 +290,8 @@ mod tests {
         assert!(failure_of(newer.path()).contains("has format 99"));
         assert!(!newer.path().join(LOCK).exists(), "nothing is left in a newer directory");
 
-        let damaged = tempfile::tempdir().expect("a folder");
-        fs::write(damaged.path().join(MARKER), "\0\0\0").expect("a file");
-        assert!(failure_of(damaged.path()).contains("does not say which format"));
+        let corrupt = tempfile::tempdir().expect("a folder");
+        fs::write(corrupt.path().join(MARKER), "\0\0\0").expect("a file");
+        assert!(failure_of(corrupt.path()).contains("does not say which format"));
     }
 }

@@ -13,7 +13,7 @@
 
 mod bystander;
 mod cluster;
-mod damage;
+mod corruption;
 mod faulty;
 mod golden;
 mod growth;
@@ -30,7 +30,7 @@ mod wires;
 
 pub use bystander::{Bystander, Waits};
 pub use cluster::{Cluster, Options, binary, eventually, free_address};
-pub use damage::{flip_in_file, noise};
+pub use corruption::{flip_in_file, noise};
 pub use faulty::FaultyMachines;
 pub use golden::{Golden, GoldenFeed, GoldenValue};
 pub use growth::check_growth;

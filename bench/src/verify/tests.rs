@@ -12,7 +12,7 @@ use super::*;
 enum Defect {
     None,
     LosesWrite,
-    DamagesValue,
+    CorruptsValue,
     AppliesFailedWrite,
     ScanSkipsKey,
     /// No defect: a write may happen without an answer.
@@ -37,7 +37,7 @@ impl Target for Map {
             return Ok(Reply::Read(Answer::Pairs(all.skip(is_skipping.into()).collect())));
         };
         if !is(Defect::LosesWrite) {
-            pairs.insert(key, if is(Defect::DamagesValue) { value.slice(..value.len() - 1) } else { value });
+            pairs.insert(key, if is(Defect::CorruptsValue) { value.slice(..value.len() - 1) } else { value });
         }
         match () {
             () if is(Defect::AppliesFailedWrite) => Err(Error::Failed(Cause::Malformed(""))),
@@ -93,8 +93,8 @@ async fn each_defect_is_shown_by_few_requests() {
     assert!(matches!(requests(&skipped)[..], [_, "get -> nothing"]), "{skipped:?}");
     assert_eq!(requests(&verify(Defect::AppliesFailedWrite, None, false).await), [r#"get -> "value 1""#]);
     for (defect, earlier, may_have_keys) in [
-        (Defect::DamagesValue, None, false),
-        (Defect::DamagesValue, None, true),
+        (Defect::CorruptsValue, None, false),
+        (Defect::CorruptsValue, None, true),
         (Defect::None, Some("x"), false),
     ] {
         let result = verify(defect, earlier, may_have_keys).await;

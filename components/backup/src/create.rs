@@ -154,7 +154,7 @@ impl<O: Objects> Repository<O> {
         })
     }
 
-    /// Returns the newest manifest that is sound. Damage must neither prevent the next backup nor let another cluster in.
+    /// Returns the newest manifest that is sound. Corruption must neither prevent the next backup nor let another cluster in.
     pub(crate) async fn newest_manifest(&self) -> Result<Option<Manifest>> {
         for id in self.list().await?.complete.into_iter().rev() {
             if let Some(manifest) = if_usable(self.manifest(id).await)? {
@@ -197,7 +197,7 @@ impl<O: Objects> Repository<O> {
     async fn finish(&self, manifest: &Manifest, number: u64) -> Result<()> {
         let id = manifest.id;
         // The keys come from stores, and the cut may come from the repository.
-        manifest.check(id).map_err(|cause| Error::damaged(&name_of(id, MANIFEST), cause))?;
+        manifest.check(id).map_err(|cause| Error::corrupt(&name_of(id, MANIFEST), cause))?;
         let claim = Claim { id, holder: Holder::Create, number };
         self.put_json(id, &claim.to_string(), manifest).await?;
         let mut is_own = self.list().await?.unfinished.contains(&id);

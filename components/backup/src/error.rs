@@ -31,7 +31,7 @@ pub enum Error {
         cause: Box<Error>,
     },
     #[error("{object} {cause}")]
-    Damaged { object: String, cause: String },
+    Corrupt { object: String, cause: String },
     /// The storage has an object and keeps it back: it is archived, its key is disabled, or it is another user's.
     #[error(transparent)]
     Refused(Box<dyn std::error::Error + Send + Sync>),
@@ -97,17 +97,17 @@ impl Error {
         matches!(self, Error::Refused(_) | Error::LaterFormat { .. })
     }
 
-    pub(crate) fn damaged(object: &str, cause: impl Into<String>) -> Error {
-        Error::Damaged { object: object.to_owned(), cause: cause.into() }
+    pub(crate) fn corrupt(object: &str, cause: impl Into<String>) -> Error {
+        Error::Corrupt { object: object.to_owned(), cause: cause.into() }
     }
 }
 
-/// Returns `None` in place of damage.
-pub(crate) fn unless_damaged<T>(read: Result<T>) -> Result<Option<T>> {
-    if matches!(read, Err(Error::Damaged { .. })) { Ok(None) } else { read.map(Some) }
+/// Returns `None` in place of corruption.
+pub(crate) fn unless_corrupt<T>(read: Result<T>) -> Result<Option<T>> {
+    if matches!(read, Err(Error::Corrupt { .. })) { Ok(None) } else { read.map(Some) }
 }
 
-/// Returns `None` in place of an object that is damaged or unreadable.
+/// Returns `None` in place of an object that is corrupt or unreadable.
 pub(crate) fn if_usable<T>(read: Result<T>) -> Result<Option<T>> {
-    if read.as_ref().is_err_and(Error::is_unreadable) { Ok(None) } else { unless_damaged(read) }
+    if read.as_ref().is_err_and(Error::is_unreadable) { Ok(None) } else { unless_corrupt(read) }
 }

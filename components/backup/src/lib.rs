@@ -56,5 +56,5 @@ pub use self::{
         copy::Restored,
         facts::{Facts, Tally},
     },
-    verify::{Damage, Verified},
+    verify::{Corruption, Verified},
 };

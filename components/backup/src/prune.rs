@@ -25,7 +25,7 @@ use crate::{
 /// The backups to keep: those that one of the rules names, and always the newest sound one. Without a rule, all with a manifest.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Retention {
-    /// Damaged, disputed and unchecked backups do not count.
+    /// Corrupt, disputed and unchecked backups do not count.
     pub last_count: Option<usize>,
     /// The age before the newest sound backup. So neither a wrong clock nor a schedule that has stopped empties the repository.
     pub within: Option<Duration>,
@@ -75,7 +75,7 @@ pub struct Pruned {
     pub segment_count: u64,
     /// An unfinished backup, which may need any chunk. Then none was deleted.
     pub waits_for: Option<BackupId>,
-    /// The newest backup with a damaged or unreadable manifest. The chunks stay that it may name, for a sound copy may turn up.
+    /// The newest backup with a corrupt or unreadable manifest. The chunks stay that it may name, for a sound copy may turn up.
     pub unreadable: Option<BackupId>,
 }
 
@@ -177,10 +177,10 @@ impl<O: Objects> Repository<O> {
             if !verified.pruned.is_empty() {
                 return Err(Error::Overtaken(entry.id));
             }
-            if verified.damage.is_empty() {
+            if verified.corruption.is_empty() {
                 return Ok(Some(entry.clone()));
             }
-            entry.state = State::Damaged;
+            entry.state = State::Corrupt;
             failed.push(verified);
         }
         let flawed: BTreeSet<_> =
@@ -270,7 +270,7 @@ impl Retention {
 
     /// Applies the rules to a backup, behind which `newer_count` complete ones stay.
     fn keeps(self, entry: &Entry, sound: &Entry, newer_count: usize) -> bool {
-        // The time of the id stands in if the manifest is damaged.
+        // The time of the id stands in if the manifest is corrupt.
         let taken_at = |entry: &Entry| {
             entry.summary.as_ref().map_or_else(|| entry.id.began().0, |it| it.taken_at_millis)
         };

@@ -16,20 +16,20 @@ pub struct Verified {
     pub chunk_count: u64,
     pub stored_bytes: u64,
     /// In the order of the objects' names.
-    pub damage: Vec<Damage>,
-    /// The backups that were pruned during the check. They are neither sound nor damaged.
+    pub corruption: Vec<Corruption>,
+    /// The backups that were pruned during the check. They are neither sound nor corrupt.
     pub pruned: Vec<BackupId>,
     /// The backups that need an object which the storage keeps back, or which has a later format. They are neither, too.
     pub unreadable: BTreeSet<BackupId>,
     /// The first such error.
     pub refusal: Option<Error>,
-    /// The names of the chunks without damage.
+    /// The names of the chunks without corruption.
     pub(crate) intact: BTreeSet<String>,
 }
 
 /// An object that is missing, cut or changed.
 #[derive(Debug, Serialize)]
-pub struct Damage {
+pub struct Corruption {
     pub object: String,
     pub cause: String,
     /// The backups that need it.
@@ -78,8 +78,11 @@ impl<O: Objects> Repository<O> {
             }
         }
         let left = self.list().await?.complete;
-        verified.damage.iter_mut().for_each(|damage| damage.backups.retain(|id| left.contains(id)));
-        verified.damage.retain(|damage| !damage.backups.is_empty());
+        verified
+            .corruption
+            .iter_mut()
+            .for_each(|corruption| corruption.backups.retain(|id| left.contains(id)));
+        verified.corruption.retain(|corruption| !corruption.backups.is_empty());
         verified.pruned = ids.iter().copied().filter(|id| !left.contains(id)).collect();
         Ok(verified)
     }
@@ -92,17 +95,17 @@ impl Verified {
             self.unreadable.extend(backups);
             self.refusal.get_or_insert(error);
         } else {
-            self.damage.push(Damage::of(error, backups, chunk)?);
+            self.corruption.push(Corruption::of(error, backups, chunk)?);
         }
         Ok(())
     }
 }
 
-impl Damage {
-    /// Returns the damage that an error shows, or the error if it is of another kind.
-    pub(crate) fn of(error: Error, backups: Vec<BackupId>, chunk: Option<Chunk>) -> Result<Damage> {
-        if let Error::Damaged { object, cause } = error {
-            Ok(Damage { object, cause, backups, chunk })
+impl Corruption {
+    /// Returns the corruption that an error shows, or the error if it is of another kind.
+    pub(crate) fn of(error: Error, backups: Vec<BackupId>, chunk: Option<Chunk>) -> Result<Corruption> {
+        if let Error::Corrupt { object, cause } = error {
+            Ok(Corruption { object, cause, backups, chunk })
         } else {
             Err(error)
         }

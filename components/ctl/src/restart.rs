@@ -283,7 +283,7 @@ mod tests {
     }
 
     #[test]
-    fn a_replica_that_is_damaged_or_disputed_or_lacks_a_commit_does_not_count() {
+    fn a_replica_that_is_corrupt_or_disputed_or_lacks_a_commit_does_not_count() {
         let (whole, mut asked) = (view(2, &[PeerRole::Voter; 3]), status());
         assert_eq!(stoppable(status(), RegionView { damaged_peers: vec![3], ..whole.clone() }), [3, 4, 5]);
         assert_eq!(stoppable(status(), RegionView { is_disputed: true, ..whole.clone() }), [4, 5]);

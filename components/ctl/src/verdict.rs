@@ -137,10 +137,10 @@ fn degradation(status: &ClusterStatusResponse) -> Option<Judgement> {
     let is_overloaded = |vitals: &&Vitals| vitals.recent.as_ref().and_then(refused_percent).is_some();
     let overloaded: Vec<_> =
         status.vitals.iter().filter(is_overloaded).map(|vitals| vitals.store_id).collect();
-    let damaged = status.regions_damaged_count;
-    let (problem, lack, next) = if damaged > 0 {
-        let lack = format!("{damaged} of {} {} a corrupt replica", status.region_count, units::have(damaged));
-        (Some(("damaged", damaged)), lack, "sheaf region list --problem damaged")
+    let corrupt = status.regions_damaged_count;
+    let (problem, lack, next) = if corrupt > 0 {
+        let lack = format!("{corrupt} of {} {} a corrupt replica", status.region_count, units::have(corrupt));
+        (Some(("damaged", corrupt)), lack, "sheaf region list --problem damaged")
     } else if few > 0 {
         let lack =
             format!("{few} of {} {} fewer replicas than configured", status.region_count, units::have(few));
@@ -195,7 +195,7 @@ fn faults(status: &ClusterStatusResponse) -> String {
             Some(Reason::ApplyStuck) => "Writes of the data engine hang",
             Some(Reason::ReadStuck) => "Disk reads hang",
             Some(Reason::LinksStuck) => "The links carry no entries",
-            Some(Reason::Damaged) => "Data is corrupt",
+            Some(Reason::Corrupt) => "Data is corrupt",
             Some(Reason::Stopping) => "The process is stopping",
             Some(_) | None => &format!("The fault {reason} is"),
         };

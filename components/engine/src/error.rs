@@ -22,7 +22,7 @@ pub enum DiskAction {
 /// The end of the text of [`Error::TooManyFiles`]. Code that has only the text recognises the error by it.
 pub const TOO_MANY_FILES: &str = "no more files can be opened";
 
-/// A failure of the disk, or damage of the stored data.
+/// A failure of the disk, or corruption of the stored data.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The operating system or the storage library reported a failure.
@@ -37,13 +37,13 @@ pub enum Error {
     /// The process or the machine has reached its limit of open files. The disk is sound.
     #[error("{action}: {TOO_MANY_FILES}")]
     TooManyFiles { action: DiskAction },
-    /// The stored data is damaged.
+    /// The stored data is corrupt.
     #[error("{action}: corrupted data{}: {message}", OfRegion(*region))]
     Corruption {
         action: DiskAction,
         /// The region to which the data belongs, if it is known.
         region: Option<RegionId>,
-        /// The way in which the damage was noticed.
+        /// The way in which the corruption was noticed.
         message: String,
     },
     /// An earlier write or sync failed. The engine accepts no operation any more, because the state of the disk is

@@ -205,7 +205,7 @@ pub trait KvEngine: Send + Sync {
 /// A function that gets each pair of a scan.
 pub type Visit<'a> = &'a mut dyn FnMut(&[u8], &[u8]) -> ControlFlow<()>;
 
-/// A reader that finds the damage which caches hide.
+/// A reader that finds the corruption which caches hide.
 pub trait FileReader: Send {
     /// Reads about `bytes_max` of a range from the device, and checks their checksums. Returns the key at which to go on, unless
     /// the range has ended.

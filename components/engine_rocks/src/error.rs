@@ -98,7 +98,7 @@ pub(crate) fn of(action: DiskAction, failure: impl Into<Failure>) -> Error {
         Failure::Rocks(error) if error.text.to_lowercase().contains("quota exceeded") => {
             Error::DiskFull { action }
         }
-        // This must come before the check of the kind: RocksDB may report a file that it could not open as damaged.
+        // This must come before the check of the kind: RocksDB may report a file that it could not open as corrupt.
         Failure::Rocks(error) if error.text.contains("Too many open files") => Error::TooManyFiles { action },
         Failure::Rocks(error) if error.kind == ErrorKind::Corruption => corruption(action, error.text),
         Failure::Rocks(error) => io_error(action, error.text),
@@ -121,7 +121,7 @@ pub(crate) fn corruption(action: DiskAction, message: impl Into<String>) -> Erro
     Error::Corruption { action, region: None, message: message.into() }
 }
 
-/// Adds the consequence to an error about damage that was found while opening the engine.
+/// Adds the consequence to an error about corruption that was found while opening the engine.
 pub(crate) fn while_opening(error: Error) -> Error {
     match error {
         Error::Corruption { action, region, message } => Error::Corruption {
@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn only_damage_takes_the_vote() {
+    fn only_corruption_takes_the_vote() {
         let text = while_opening(corruption(DiskAction::Open, "flipped")).to_string();
         assert!(text.contains("flipped") && text.contains("must not vote again"), "{text}");
         let text = while_opening(io_error(DiskAction::Open, "locked")).to_string();

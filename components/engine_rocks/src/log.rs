@@ -103,7 +103,7 @@ impl RocksLog {
     }
 
     /// Opens the log in this folder, or creates it. A last write that a loss of power has left unfinished is dropped,
-    /// since it was never acknowledged. Fails if the files are damaged.
+    /// since it was never acknowledged. Fails if the files are corrupt.
     pub fn open(path: &Path, options: &Options) -> Result<RocksLog> {
         let lock = FolderLock::take(path)?;
         let (db, files) = Files::open(path, &options.log()?, options, 1)?;

@@ -112,7 +112,7 @@ impl Options {
         // region), because entries are appended. This saves a quarter of the CPU time of small batches.
         let mut options =
             self.shared(1, "memtable_insert_with_hint_prefix_extractor=rocksdb.FixedPrefix.9")?;
-        // By default RocksDB would silently drop all records after the first damage, of every region.
+        // By default RocksDB would silently drop all records after the first corruption, of every region.
         options.set_wal_recovery_mode(DBRecoveryMode::TolerateCorruptedTailRecords);
         options.set_track_and_verify_wals_in_manifest(true);
         options.set_recycle_log_file_num(0);

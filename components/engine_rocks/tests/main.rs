@@ -2,7 +2,7 @@
 
 mod buffers;
 mod conformance;
-mod damage;
+mod corruption;
 mod deletions;
 mod reclaim;
 mod salvage;

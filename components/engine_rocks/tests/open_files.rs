@@ -25,7 +25,7 @@ fn count_failures<T>(open: impl Fn() -> Result<T>) -> usize {
 }
 
 #[test]
-fn a_lack_of_open_files_is_never_called_damage() {
+fn a_lack_of_open_files_is_never_called_corruption() {
     let folder = tempfile::tempdir().unwrap();
     let open_kv = |path: &Path| RocksKv::open(path, &options());
     let kv = open_kv(folder.path()).unwrap();

@@ -1,4 +1,4 @@
-//! The removal of damaged files: readable pairs stay as they are, and no older value returns.
+//! The removal of corrupt files: readable pairs stay as they are, and no older value returns.
 #![allow(clippy::unwrap_used, reason = "a test fails where it unwraps")]
 
 use std::{
@@ -79,7 +79,7 @@ fn flip(path: &Path, percent: u64) {
     file.write_all_at(&[byte[0] ^ 4], place).unwrap();
 }
 
-/// Finds the damage by reads, and removes it. Returns the number of lost keys.
+/// Finds the corruption by reads, and removes it. Returns the number of lost keys.
 fn salvage(path: &Path, mut pairs: Pairs) -> usize {
     let (kv, mut suspects) = (RocksKv::open(path, &options()).unwrap(), Suspects::default());
     let errors = (0..KEY_COUNT).filter_map(|number| kv.get(&key(number)).err());
@@ -202,7 +202,7 @@ fn the_repair_of_a_small_table_that_spans_all_keys_writes_about_its_size() {
 }
 
 #[test]
-fn the_reader_of_files_finds_damage_that_the_cache_hides() {
+fn the_reader_of_files_finds_corruption_that_the_cache_hides() {
     let folder = tempfile::tempdir().unwrap();
     let (_, tables) = fill(folder.path(), false);
     let kv = RocksKv::open(folder.path(), &Options { block_cache: BlockCache::new(64 << 20), ..options() })

@@ -50,7 +50,7 @@ pub enum Error {
     /// The session of a command does not allow it. None of it was applied this time.
     #[error(transparent)]
     Session(#[from] SessionRefusal),
-    /// A stored value has a form that this crate never writes, so this peer's data is damaged.
+    /// A stored value has a form that this crate never writes, so this peer's data is corrupt.
     #[error("value of key {key:?} in region {region_id} is corrupted: {reason}")]
     Corruption {
         region_id: RegionId,

@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn damage_is_noticed() {
+    fn corruption_is_noticed() {
         assert_eq!(decode(b""), Err(Malformed { reason: "no flags byte" }));
         assert_eq!(decode(b"\x01\0\0\0\0\0\0\0"), Err(Malformed { reason: "expiry truncated" }));
         for flags in [2].into_iter().chain(4..=u8::MAX) {

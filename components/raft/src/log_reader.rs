@@ -9,8 +9,8 @@ pub struct NotInMemory;
 /// The durable log of one group, as [`crate::RaftGroup::ready`] reads it. The group asks only for entries that are
 /// durable and not truncated.
 ///
-/// The reader verifies the entries, including their chain, and answers [`NotInMemory`] for damaged ones. The caller
-/// must handle damage before it reaches the group, which panics on entries that do not fit its log.
+/// The reader verifies the entries, including their chain, and answers [`NotInMemory`] for corrupt ones. The caller
+/// must handle corruption before it reaches the group, which panics on entries that do not fit its log.
 pub trait LogReader {
     /// Returns consecutive entries from `first_index` up to `last_index` (inclusive) or `bytes_max`, and at least one.
     fn read_entries(

@@ -17,14 +17,14 @@
 //! [`assert_generated`] compares the code with its reference page.
 
 #[cfg(feature = "proptest")]
-mod damage;
+mod corruption;
 mod released;
 mod tier;
 
 use std::{env, fs, path::Path};
 
 #[cfg(feature = "proptest")]
-pub use damage::damaged;
+pub use corruption::corrupted;
 pub use released::{assert_released, find_missing};
 pub use tier::by_tier;
 

@@ -220,7 +220,7 @@ impl Checks {
         let peers = store.regions();
         self.pauses.insert(host, (1 + peers.len() as u64 / REGIONS_EACH) * self.thinning() - 1);
         for peer in peers {
-            if peer.is_quarantined && !world.has_had_damage(host) && !world.has_had_wrong_value {
+            if peer.is_quarantined && !world.has_had_corruption(host) && !world.has_had_wrong_value {
                 return Err(Violation::Quarantined { region_id: peer.id, peer: peer.peer.id });
             }
             self.check_position(&peer)?;

@@ -68,10 +68,10 @@ fn of_peer(
     let lease_until = lease_until(world, host, &peer).map(instant);
     // An applier that fails marks the view, which ends the reads. The quarantine begins with the raft worker's next round.
     let has_begun =
-        |store: &Store| store.damaged_peers().iter().any(|it| it.region_id == peer.id && it.is_quarantined);
+        |store: &Store| store.corrupt_peers().iter().any(|it| it.region_id == peer.id && it.is_quarantined);
     let is_quarantined = peer.is_quarantined && world.store(host).is_some_and(has_begun);
-    // Damage shows in the end, when all replicas have to be equal.
-    let is_compared = world.is_calm() || !world.has_had_any_damage();
+    // Corruption shows in the end, when all replicas have to be equal.
+    let is_compared = world.is_calm() || !world.has_had_any_corruption();
     PeerStatus {
         region_id: peer.id,
         peer_id: peer.peer.id,

@@ -84,7 +84,7 @@ pub type Result<T> = std::result::Result<T, Error>;
 /// The reason for which a store does not open.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
-    /// The disk failed, or its data is damaged.
+    /// The disk failed, or its data is corrupt.
     #[error(transparent)]
     Engine(#[from] engine::Error),
     /// The disk has lost or altered something of a region that was synced.

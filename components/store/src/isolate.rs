@@ -5,7 +5,7 @@ use std::fmt::Display;
 use types::{PeerRole, RegionId};
 
 use crate::{
-    damage::{Damage, is_damage},
+    error_handler::{ErrorHandler, is_corruption},
     mail::{Isolation, OperationMail},
     router::Router,
     shared::{Shared, parts},
@@ -13,7 +13,7 @@ use crate::{
 };
 
 parts! {
-    damage: Damage,
+    error_handler: ErrorHandler,
     router: Router,
     views: Views,
 }
@@ -29,9 +29,9 @@ impl Isolator {
     /// Takes a failed read of a peer's log.
     pub(crate) fn on_unreadable_log(&self, region_id: RegionId, error: &engine::Error) {
         let doing = "read the log";
-        let is_isolated = is_damage(error) && self.isolate(region_id, doing, error);
+        let is_isolated = is_corruption(error) && self.isolate(region_id, doing, error);
         if !is_isolated && !matches!(error, engine::Error::Poisoned) {
-            self.0.damage.fail_peer(region_id, doing, error);
+            self.0.error_handler.fail_peer(region_id, doing, error);
         }
     }
 
@@ -48,7 +48,7 @@ impl Isolator {
             return false;
         };
         if !is_known {
-            self.0.damage.keep_error(error);
+            self.0.error_handler.keep_error(error);
             let region = region_id.0;
             tracing::error!(region, doing, %error, "the data of region {region} on this store is corrupt");
             self.0.router.send_operation(region_id, OperationMail::Isolate(Isolation::Failed(peer_id)));

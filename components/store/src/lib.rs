@@ -39,7 +39,7 @@
 //! | their view of a peer | `replica` |
 //! | other workers and handle | `apply`, `read`, `log_writer`, `handle`, `past` |
 //! | all that actors share | `isolate`, `shared`, `router`, `mail` |
-//! | its parts | `view`, `directory`, `health/state`, `lease/view`, `damage`, `disk`, `txn`, `cut`, `admission`, and the other modules |
+//! | its parts | `view`, `directory`, `health/state`, `lease/view`, `error_handler`, `disk`, `txn`, `cut`, `admission`, and the other modules |
 //! | vocabulary | `ports`, `message`, `request`, `ledger`, `error`, `config`, `limits` |
 //!
 //! Only `peer/` has methods of `Peer`, and only `round/` has methods of `RaftWorker`. One kind of call goes up: `operation` adds
@@ -50,10 +50,10 @@ mod apply;
 mod background;
 mod config;
 mod cut;
-mod damage;
 mod directory;
 mod disk;
 mod error;
+mod error_handler;
 mod handle;
 mod health;
 mod isolate;
@@ -87,7 +87,6 @@ mod view;
 
 pub use admission::policy::is_light_client;
 pub use config::Config;
-pub use damage::Fatal;
 pub use disk::{
     bootstrap,
     loss::Holdings,
@@ -96,6 +95,7 @@ pub use disk::{
 };
 pub use engine::StoreIdent;
 pub use error::{Error, OpenError, Result};
+pub use error_handler::Fatal;
 pub use handle::{Store, time::ClockLeads};
 pub use health::state::{
     fitness::{LeaderPreference, Reason, Unfitness},

@@ -724,8 +724,8 @@ pub(crate) const BACKGROUND_MEMORY: Duration = Duration::from_secs(1);
 /// The time over which a metric shows the jobs' shares.
 pub(crate) const BACKGROUND_WINDOW: Duration = Duration::from_secs(5);
 
-/// Different errors about damage that a store remembers. It finds the files of later ones again after their repair.
-pub(crate) const DAMAGE_ERRORS_MAX: usize = 64;
+/// Different errors about corruption that a store remembers. It finds the files of later ones again after their repair.
+pub(crate) const CORRUPTION_ERRORS_MAX: usize = 64;
 
 /// The interval at which a store with feeds fetches a timestamp. It tells the age of journal rows, and
 /// placement takes a long pause for a jump of its clock.

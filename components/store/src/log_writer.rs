@@ -11,7 +11,7 @@ use engine::{LogBatch, LogEngine};
 use types::{Instant, RegionId, batch::append};
 
 use crate::{
-    damage::Damage,
+    error_handler::ErrorHandler,
     health::state::{own::OwnHealth, witness::Witnesses},
     mail::{LogTask, RaftMail},
     outbox::Outbox,
@@ -27,7 +27,7 @@ const ITEM_BYTES: usize = 2 << 10;
 
 parts! {
     clock: dyn Clock,
-    damage: Damage,
+    error_handler: ErrorHandler,
     health: OwnHealth,
     log: dyn LogEngine,
     router: Router,
@@ -60,7 +60,7 @@ impl Worker for LogWriter {
             let witnesses = joined.is_synced.then_some(&self.parts.witnesses);
             joined.batch.local_rows.extend(witnesses.map(|it| it.next_row()));
             let result = self.parts.log.write(&joined.batch, joined.is_synced);
-            if self.parts.damage.or_fatal("write the log", result).is_none() {
+            if self.parts.error_handler.or_fatal("write the log", result).is_none() {
                 return;
             }
             if let Some(witnesses) = witnesses {

@@ -17,13 +17,13 @@ use crate::{
     apply::ApplyWorker,
     background::Background,
     config::Config,
-    damage::{Damage, Fatal},
     directory::RegionDirectory,
     disk::{
         codec::{ApplyState, RegionRow},
         version::ActiveVersion,
     },
     error::OpenError,
+    error_handler::{ErrorHandler, Fatal},
     handle::Store,
     health::{
         state::{lost_stores::LostStores, own::OwnHealth},
@@ -172,7 +172,7 @@ fn share(
         stages: Arc::default(),
         loads: Arc::default(),
         session_life: Arc::new(SessionLife::new()),
-        damage: Arc::new(Damage::new(ports.fatal)),
+        error_handler: Arc::new(ErrorHandler::new(ports.fatal)),
         lost_stores: Arc::new(lost_stores),
         witnesses: Arc::default(),
         version: Arc::new(version),
@@ -257,7 +257,7 @@ fn load_peer(shared: &Shared, region_id: RegionId, mut state: RaftState) -> Resu
     Ok(peer)
 }
 
-/// Turns damage of a region's rows into the error that tells the operator about the loss.
+/// Turns corruption of a region's rows into the error that tells the operator about the loss.
 fn loss(error: engine::Error) -> OpenError {
     if let engine::Error::Corruption { region: Some(region_id), message, .. } = error {
         return OpenError::Corrupt { region_id, message };

@@ -186,7 +186,7 @@ impl Receiver {
         }
     }
 
-    /// Counts a damaged frame. The sender opens the lane anew, and Raft repeats what was lost.
+    /// Counts a corrupt frame. The sender opens the lane anew, and Raft repeats what was lost.
     fn on_failure(&self, status: Status) -> Status {
         if status.code() != tonic::Code::DataLoss {
             return status;

@@ -18,8 +18,8 @@ pub enum Reason {
     LogStuck = 1 << 4,
     /// An operator has asked for it.
     Resigned = 1 << 5,
-    /// It has a damaged peer.
-    Damaged = 1 << 6,
+    /// It has a corrupt peer.
+    Corrupt = 1 << 6,
     /// Its fsyncs take much longer than those of the other stores.
     Slow = 1 << 7,
     /// A thread has not ended a read for long: the disk hangs.
@@ -47,7 +47,7 @@ impl Reason {
         Reason::ApplyStuck,
         Reason::LogStuck,
         Reason::Resigned,
-        Reason::Damaged,
+        Reason::Corrupt,
         Reason::Slow,
         Reason::ReadStuck,
         Reason::LinksStuck,
@@ -66,7 +66,7 @@ impl Reason {
             Reason::ApplyStuck => "apply_stuck",
             Reason::LogStuck => "log_stuck",
             Reason::Resigned => "resigned",
-            Reason::Damaged => "damaged",
+            Reason::Corrupt => "damaged",
             Reason::Slow => "slow",
             Reason::ReadStuck => "read_stuck",
             Reason::LinksStuck => "links_stuck",
@@ -108,7 +108,7 @@ impl Reason {
             }
             Reason::LogStuck => "its disk hangs on a write of the Raft log: check the device",
             Reason::Resigned => "an operator has drained its leaders",
-            Reason::Damaged => "its data is corrupt: check the device",
+            Reason::Corrupt => "its data is corrupt: check the device",
             Reason::Slow => "its disk is slow: check the device",
             Reason::ReadStuck => "its disk reads hang: check the device",
             Reason::LinksStuck => "its links carry heartbeats and no entries: check its network, and the MTU",
@@ -163,7 +163,7 @@ pub enum Fault {
     /// It finishes no write.
     Stuck,
     /// It takes writes, and cannot read all of its data.
-    Damaged,
+    Corrupt,
     /// It takes writes, and finishes no read of its disk.
     ReadsStuck,
     /// Its entries do not reach most stores, or theirs do not reach it.
@@ -188,7 +188,7 @@ impl Fault {
             Reason::Stopping => Some(Fault::Leaving),
             Reason::DiskFull => Some(Fault::Full),
             Reason::ApplyStuck | Reason::LogStuck => Some(Fault::Stuck),
-            Reason::Damaged => Some(Fault::Damaged),
+            Reason::Corrupt => Some(Fault::Corrupt),
             Reason::ReadStuck => Some(Fault::ReadsStuck),
             Reason::LinksStuck => Some(Fault::CutOff),
         }
@@ -199,7 +199,7 @@ impl Fault {
     pub fn stops_writes(self, region_id: RegionId) -> bool {
         match self {
             // A store that is cut off may still have the links that the region needs: ask `Links`.
-            Fault::Leaving | Fault::Damaged | Fault::ReadsStuck | Fault::CutOff => false,
+            Fault::Leaving | Fault::Corrupt | Fault::ReadsStuck | Fault::CutOff => false,
             Fault::Full => region_id != RegionId::PLACEMENT,
             Fault::Stuck => true,
         }

@@ -76,7 +76,7 @@ pub use region::{
 pub use replicas::{Objection, ReplicaFacts, ReplicaSet, has_majority};
 pub use report::LeaderReport;
 pub use route::RegionRoute;
-pub use scrub::{DamagedPeer, Digest, DigestCommand, Soundness};
+pub use scrub::{CorruptPeer, Digest, DigestCommand, Soundness};
 pub use store::{ClusterSettings, Drain, KeyMode, StoreLoad, StoreRecord, StoreState, StoreStatus};
 pub use token::{ReplicaRead, Token};
 pub use version::{ClusterVersion, Feature};

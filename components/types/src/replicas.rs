@@ -11,7 +11,7 @@ pub struct ReplicaFacts {
     pub is_heard: bool,
     /// True if its log has what was committed when the question was asked.
     pub is_current: bool,
-    /// False if its data is known to be damaged. It may still vote and acknowledge.
+    /// False if its data is known to be corrupt. It may still vote and acknowledge.
     pub is_whole: bool,
 }
 
@@ -183,7 +183,7 @@ mod tests {
             .collect()
     }
 
-    /// Checks a change of voters on the stores from 0 on. Each is fine (`.`), silent, behind, damaged or wrong.
+    /// Checks a change of voters on the stores from 0 on. Each is fine (`.`), silent, behind, corrupt or wrong.
     fn change(states: &str, goal: &[u64]) -> Result<(), Objection> {
         let facts = |peer: &PeerIdentity| {
             let is_not = |letter| !(0..).zip(states.chars()).any(|it| it == (peer.id.0, letter));
@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn damaged_replicas_vote_and_are_never_the_last_ones() {
+    fn corrupt_replicas_vote_and_are_never_the_last_ones() {
         assert_eq!(change(".dd", &[0, 1]), Ok(()));
         assert_eq!(change(".dd", &[1, 2]), Err(LastReplica));
         assert_eq!(change("ddd", &[0, 1, 7]), Err(LastReplica));
@@ -213,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn an_operator_ends_a_dispute_beside_a_damaged_replica() {
+    fn an_operator_ends_a_dispute_beside_a_corrupt_replica() {
         assert_eq!(change(".wd", &[0, 2]), Ok(()));
         assert_eq!(change("wbd", &[0, 2]), Ok(()), "no snapshot brings the second one up to date");
         assert_eq!(change("wbd", &[1, 2]), Err(LastReplica));

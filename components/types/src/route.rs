@@ -45,7 +45,7 @@ impl RegionRoute {
         let facts = move |peer: &PeerIdentity| ReplicaFacts {
             is_heard: is_heard(peer.store_id) && !self.down_peers.contains(&peer.id),
             is_current: !self.pending_peers.contains(&peer.id),
-            is_whole: !self.soundness.damaged_peers.contains(&peer.id),
+            is_whole: !self.soundness.corrupt_peers.contains(&peer.id),
         };
         ReplicaSet { peers: &self.region.peers, is_disputed: self.soundness.is_disputed, facts }
     }

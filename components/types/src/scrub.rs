@@ -7,7 +7,7 @@ use crate::{Index, PeerId, RegionId, StoreId, WallTime};
 pub struct DigestCommand {
     /// The beginning of the comparison, which names it.
     pub began: WallTime,
-    /// True if an operator waits, or damage is suspected. Else peers rest between slices.
+    /// True if an operator waits, or corruption is suspected. Else peers rest between slices.
     pub is_urgent: bool,
     /// True if peers only hash their rows, and do not read their files past the caches as well.
     pub skips_files: bool,
@@ -33,9 +33,9 @@ impl Digest {
     pub const ALWAYS: WallTime = WallTime(1);
 }
 
-/// A peer whose store has found it damaged.
+/// A peer whose store has found it corrupt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct DamagedPeer {
+pub struct CorruptPeer {
     pub region_id: RegionId,
     pub peer_id: PeerId,
     /// True if it takes no part in its region any more.
@@ -49,5 +49,5 @@ pub struct Soundness {
     pub verified: WallTime,
     /// True if the last comparison has found a difference.
     pub is_disputed: bool,
-    pub damaged_peers: Vec<PeerId>,
+    pub corrupt_peers: Vec<PeerId>,
 }

@@ -19,7 +19,7 @@ pub enum Error {
         /// The field, or the oneof in which no known field is set.
         field: &'static str,
     },
-    /// A number that is not part of the enum. The message comes from a newer version, or is damaged.
+    /// A number that is not part of the enum. The message comes from a newer version, or is corrupt.
     #[error("{message} with unknown {field} {number}")]
     UnknownNumber { message: &'static str, field: &'static str, number: i64 },
     /// Two fields contradict each other.

@@ -20,7 +20,7 @@ impl From<RegionRoute> for wire::RegionView {
             verified_at_millis: route.soundness.verified.0,
             is_disputed: route.soundness.is_disputed,
             pins: route.pins.into_iter().map(Into::into).collect(),
-            damaged_peers: route.soundness.damaged_peers.into_iter().map(|id| id.0).collect(),
+            damaged_peers: route.soundness.corrupt_peers.into_iter().map(|id| id.0).collect(),
             ..Default::default()
         }
     }
@@ -42,7 +42,7 @@ impl TryFrom<wire::RegionView> for RegionRoute {
             soundness: Soundness {
                 verified: WallTime(view.verified_at_millis),
                 is_disputed: view.is_disputed,
-                damaged_peers: view.damaged_peers.into_iter().map(PeerId).collect(),
+                corrupt_peers: view.damaged_peers.into_iter().map(PeerId).collect(),
             },
         })
     }

@@ -1,6 +1,6 @@
-//! Digests, and the damage that stores report.
+//! Digests, and the corruption that stores report.
 
-use types::{DamagedPeer, Digest, DigestCommand};
+use types::{CorruptPeer, Digest, DigestCommand};
 
 use super::is_set;
 use crate::{placement as wire, vocabulary};
@@ -11,5 +11,5 @@ messages! {
         region_id, peer_id, began as began_at_millis, index, hash, own_since as own_since_millis,
         copied_from as copied_from_store_id,
     }
-    DamagedPeer => wire::DamagedPeer { region_id, peer_id, is_quarantined }
+    CorruptPeer => wire::DamagedPeer { region_id, peer_id, is_quarantined }
 }

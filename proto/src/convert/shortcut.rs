@@ -271,7 +271,7 @@ mod tests {
         }
 
         #[test]
-        fn the_general_decoder_agrees_on_any_bytes(bytes in script::damaged(entries().prop_map(|it| encode_command(it).into()))) {
+        fn the_general_decoder_agrees_on_any_bytes(bytes in script::corrupted(entries().prop_map(|it| encode_command(it).into()))) {
             let general = wire::LogCommand::decode(&bytes[..]).ok().and_then(|it| LogCommand::try_from(it).ok());
             let (is_accepted, short) = (accepts(&bytes), decode(&bytes.into()));
             prop_assert_eq!(is_accepted, short.is_some());

@@ -313,7 +313,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn damaged_gzip_is_refused() {
+    async fn corrupt_gzip_is_refused() {
         let (memory, whole) = (ConnectionMemory::for_tests(8 << 20), gzip(b"some text"));
         let cut = (0..whole.len()).map(|length| framed(1, &whole[..length]));
         let mut wrong_sum = whole.clone();

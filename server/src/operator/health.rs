@@ -131,7 +131,7 @@ pub(super) mod tests {
                     Some(FewReplicas) => "Degraded: `few-copies`",
                     Some(NoWrites) => "UNAVAILABLE: `no-writes`",
                     Some(NoReads) => "UNAVAILABLE: `no-reads`",
-                    Some(other @ (NoMajority | NoLeader | Damaged | Behind)) => {
+                    Some(other @ (NoMajority | NoLeader | Corrupt | Behind)) => {
                         panic!("{reason:?}: {other:?}")
                     }
                 };
@@ -147,7 +147,7 @@ pub(super) mod tests {
         assert_eq!(problems(Reason::DiskFull, &[2, 3], 2), [NoWrites, FewReplicas]);
         assert_eq!(problems(Reason::DiskFull, &[1, 2, 3], 1), [FewReplicas]);
         assert_eq!(problems(Reason::LogStuck, &[2, 3], 1), [NoWrites, FewReplicas]);
-        assert_eq!(problems(Reason::Damaged, &[2, 3], 2), [FewReplicas], "the leader reads");
+        assert_eq!(problems(Reason::Corrupt, &[2, 3], 2), [FewReplicas], "the leader reads");
     }
 
     #[test]
@@ -188,7 +188,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn a_replica_that_is_behind_unheard_damaged_or_on_a_doubted_store_does_not_count() {
+    fn a_replica_that_is_behind_unheard_corrupt_or_on_a_doubted_store_does_not_count() {
         let (mut all, whole) = (with(Reason::Resigned, &[]), route(2, &[1, 2, 3]));
         let behind = RegionRoute { pending_peers: vec![PeerId(12)], ..whole.clone() };
         assert_eq!(
@@ -197,11 +197,11 @@ pub(super) mod tests {
         );
         let both = RegionRoute { down_peers: vec![PeerId(13)], ..behind };
         assert_eq!(all.judge(&both).problems, [NoWrites, FewReplicas, Behind]);
-        let mut damaged = whole.clone();
-        damaged.soundness.damaged_peers.push(PeerId(12));
+        let mut corrupt = whole.clone();
+        corrupt.soundness.corrupt_peers.push(PeerId(12));
         assert_eq!(
-            all.judge(&damaged),
-            RegionHealth { problems: vec![Damaged, FewReplicas], replica_count: 2 }
+            all.judge(&corrupt),
+            RegionHealth { problems: vec![Corrupt, FewReplicas], replica_count: 2 }
         );
         all.live.insert(StoreId(3), LiveStore { is_doubted: true, ..LiveStore::default() });
         assert_eq!(all.judge(&whole).problems, [FewReplicas]);

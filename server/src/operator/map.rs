@@ -133,7 +133,7 @@ fn state_of(
         }
         _ if peer.role == PeerRole::Learner => CopyState::Copying,
         _ if !conditions.replicas(route).counts(peer) => CopyState::Faulty,
-        Some(Problem::Damaged | Problem::FewReplicas) => CopyState::FewCopies,
+        Some(Problem::Corrupt | Problem::FewReplicas) => CopyState::FewCopies,
         Some(Problem::Behind) | None => CopyState::Sound,
     }
 }

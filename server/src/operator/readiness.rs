@@ -31,7 +31,7 @@ pub(crate) async fn readiness(state: &State) -> Checks {
 }
 
 /// Returns whether no leader waits for a voter on this store, and no other store is needed only for this one's broken links.
-/// Damage has a check of its own, and a dispute is not this store's.
+/// Corruption has a check of its own, and a dispute is not this store's.
 ///
 /// A rolling restart waits for this. It is not asked again later: one bad port breaks a link of every store, and a load balancer
 /// would be left with none.
@@ -75,13 +75,13 @@ async fn is_placement_leader_known(running: &Running, condition: &StoreCondition
 }
 
 fn checks(phase: Phase, condition: &StoreCondition, is_leader_known: bool, has_caught_up: bool) -> Checks {
-    let (mut is_leaving, mut is_stuck, mut is_damaged) = (phase >= Phase::Draining, false, false);
+    let (mut is_leaving, mut is_stuck, mut is_corrupt) = (phase >= Phase::Draining, false, false);
     let mut is_cut_off = false;
     for fault in Fault::all(condition.unfitness) {
         match fault {
             Fault::Leaving => is_leaving = true,
             Fault::Stuck | Fault::ReadsStuck => is_stuck = true,
-            Fault::Damaged => is_damaged = true,
+            Fault::Corrupt => is_corrupt = true,
             Fault::CutOff => is_cut_off = true,
             // The reads and deletions that make room must reach the store.
             Fault::Full => {}
@@ -95,7 +95,7 @@ fn checks(phase: Phase, condition: &StoreCondition, is_leader_known: bool, has_c
         ("not-draining", !is_leaving),
         ("clock-confirmed", !condition.is_time_doubted),
         ("disk-responds", !is_stuck),
-        ("data-undamaged", !is_damaged),
+        ("data-undamaged", !is_corrupt),
         ("caught-up", has_caught_up),
         ("links-work", !is_cut_off),
     ]

@@ -1,4 +1,4 @@
-//! The removal of damaged files from the data engine, which has to be closed for that. The process starts itself anew, and names
+//! The removal of corrupt files from the data engine, which has to be closed for that. The process starts itself anew, and names
 //! the errors in its environment (`docs/internals/scrub.md`).
 
 use std::{
@@ -19,7 +19,7 @@ use crate::spool;
 /// The variable with the errors of the run before.
 const VARIABLE: &str = "DAMAGE_FOUND_BY_SHEAF";
 
-/// Damage that shows again within this time after its removal is not removed a second time.
+/// Corruption that shows again within this time after its removal is not removed a second time.
 const REPEAT_TIME: Duration = Duration::from_mins(10);
 
 /// The attempt with which this run has begun.
@@ -31,7 +31,7 @@ struct Attempt {
     refusal: Option<String>,
 }
 
-/// Removes the files that the run before has found damaged. If that fails, the store starts with them.
+/// Removes the files that the run before has found corrupt. If that fails, the store starts with them.
 pub(super) fn run(log: &dyn LogEngine, kv_path: &Path, options: &Options) {
     let Ok(errors) = env::var(VARIABLE) else { return };
     let suspects = suspects_of(kv_path, &errors);
@@ -59,7 +59,7 @@ pub(super) fn run(log: &dyn LogEngine, kv_path: &Path, options: &Options) {
 }
 
 /// Starts the process anew if a failure of the data engine comes from a file that can be removed. Else returns the reason why a
-/// damaged file cannot.
+/// corrupt file cannot.
 pub(super) fn on_failure(kv_path: &Path, error: &str) -> Option<&'static str> {
     let suspects = suspects_of(kv_path, error);
     if may_help(&suspects) {
@@ -69,11 +69,11 @@ pub(super) fn on_failure(kv_path: &Path, error: &str) -> Option<&'static str> {
 }
 
 /// Returns the errors for which the store should start anew now. Reads have met a bad block of a table, which would also stand in
-/// the way of the peers that replace the damaged ones. These are gone, and all other stores can take over.
+/// the way of the peers that replace the corrupt ones. These are gone, and all other stores can take over.
 pub(super) fn due_errors(store: &Store, kv_path: &Path) -> Option<String> {
-    let errors = store.damage_errors().join("\n");
+    let errors = store.corruption_errors().join("\n");
     let suspects = suspects_of(kv_path, &errors);
-    let is_calm = || store.damaged_peers().is_empty() && store.condition().suspected.is_empty();
+    let is_calm = || store.corrupt_peers().is_empty() && store.condition().suspected.is_empty();
     (!suspects.tables.is_empty() && may_help(&suspects) && is_calm()).then_some(errors)
 }
 

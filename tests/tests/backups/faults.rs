@@ -1,4 +1,4 @@
-//! Commands and stores that die midway, a target that fills up, and damaged objects.
+//! Commands and stores that die midway, a target that fills up, and corrupt objects.
 
 use super::*;
 
@@ -99,7 +99,7 @@ async fn a_full_target_fails_the_backup_which_goes_on_once_there_is_room() -> Re
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn damaged_objects_are_named_and_never_restored() -> Result<()> {
+async fn corrupt_objects_are_named_and_never_restored() -> Result<()> {
     let (source, target) = (filled(1).await?, start(1).await?);
     let repository = repository_of(&source);
     source.sheaf(&format!("backup create {repository}"), 0).await?;
@@ -112,9 +112,9 @@ async fn damaged_objects_are_named_and_never_restored() -> Result<()> {
 
     let verdict: serde_json::Value =
         serde_json::from_str(&alone(&format!("backup verify {repository} -o json"), 1).await?.output)?;
-    let damage = verdict["damage"].as_array().context("a list")?;
-    assert_eq!(damage.len(), 3);
-    for ((found, path), cause) in damage.iter().zip(harmed).zip(["missing", "truncated", "changed"]) {
+    let corruption = verdict["damage"].as_array().context("a list")?;
+    assert_eq!(corruption.len(), 3);
+    for ((found, path), cause) in corruption.iter().zip(harmed).zip(["missing", "truncated", "changed"]) {
         ensure!(
             path.ends_with(found["object"].as_str().context("a name")?)
                 && found["cause"].to_string().contains(cause),

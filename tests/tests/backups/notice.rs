@@ -24,7 +24,7 @@ async fn a_forgotten_backup_is_noticed_and_the_generated_unit_makes_one() -> Res
     shows(true).await?;
     cluster.client().await?.put("key", "value").await?;
     run(create, 0).await?;
-    // The next backup inherits this damage, and so a full one follows.
+    // The next backup inherits this corruption, and so a full one follows.
     let chunk = chunks(repository_of(&cluster)).swap_remove(0);
     fs::write(&chunk, vec![0; fs::read(&chunk)?.len()])?;
     ensure!(run(create, 0).await?.error.contains("A full one follows"));

@@ -1,4 +1,4 @@
-//! Full disks and damaged files.
+//! Full disks and corrupt files.
 
 use std::{
     fs::{self, File},

@@ -333,7 +333,7 @@ async fn a_store_that_answers_busy_is_overloaded_and_stays_ready() -> Result<()>
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn damaged_data_fails_the_reads_of_a_lone_store() -> Result<()> {
+async fn corrupt_data_fails_the_reads_of_a_lone_store() -> Result<()> {
     let cluster = Cluster::start(Options { stores: 1, ..Options::default() }).await?;
     cluster.settle(1).await?;
     let client = cluster.client_with(RetryPolicy { backoffs_max: 3, ..RetryPolicy::default() }).await?;
@@ -350,7 +350,7 @@ async fn damaged_data_fails_the_reads_of_a_lone_store() -> Result<()> {
     fs::File::options().write(true).open(table)?.write_all_at(&[0; 64], length / 2)?;
 
     let series = &[FEW_COPIES, "sheaf_store_unfit{reason=\"damaged\"}"];
-    let damaged = Reports {
+    let corrupt = Reports {
         verdict: "unavailable",
         words: "1 of 1 regions may fail reads. Data is corrupt on store 1.",
         codes: &["no-reads", "damaged"],
@@ -359,7 +359,7 @@ async fn damaged_data_fails_the_reads_of_a_lone_store() -> Result<()> {
     };
     eventually("a read to meet the damage", END_TIMEOUT, async || {
         drop(client.scan(KeyRange::ALL, 1_000).await);
-        damaged.compare(&cluster, at).await
+        corrupt.compare(&cluster, at).await
     })
     .await
 }

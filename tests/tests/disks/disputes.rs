@@ -7,7 +7,7 @@ use tests::{Cluster, Options, Verb, eventually};
 
 use super::{
     TIMEOUT,
-    damage::await_soundness,
+    corruption::await_soundness,
     key,
     last_replica::{check_values, filled},
 };

@@ -9,7 +9,7 @@ use tests::{Cluster, Options, eventually, flip_in_file, noise};
 
 use super::{
     TIMEOUT,
-    damage::{await_log, await_soundness},
+    corruption::{await_log, await_soundness},
     key,
 };
 use crate::bench::{Bench, check_verified};
@@ -59,7 +59,7 @@ async fn two_followers_in_quarantine_are_rebuilt_from_the_leader() -> Result<()>
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_scrub_finds_damage_below_the_cache() -> Result<()> {
+async fn the_scrub_finds_corruption_below_the_cache() -> Result<()> {
     let (cluster, client) = filled(Options::default(), 500).await?;
     check_values(&client, 0..100, 500).await?;
     flip_in_file(&cluster, 0, &noise(50, 500))?;
@@ -121,11 +121,11 @@ async fn kills_moves_merges_and_flipped_bits_at_once_leave_every_region_sound() 
     let mut bench = Bench::start(&format!("mixed {flags} --addr {}", cluster.addresses().join(",")))?;
     bench.prints_second(true).await?;
     for round in 0..script::by_tier(2, 20_usize) {
-        let ([damaged, killed], number) = ([round % 3, (round + 1) % 3], round as u64);
+        let ([corrupt, killed], number) = ([round % 3, (round + 1) % 3], round as u64);
         cluster.split_at(&[format!("key-{:06}", 50)]).await?;
-        flip_in_file(&cluster, damaged, &noise(number, 2_000))?;
+        flip_in_file(&cluster, corrupt, &noise(number, 2_000))?;
         // With three stores a replica moves by leaving its store and coming back.
-        let (right, store_id) = (client.find_region(key(50)).await?.id, cluster.store_id(damaged).await?);
+        let (right, store_id) = (client.find_region(key(50)).await?.id, cluster.store_id(corrupt).await?);
         insist(&cluster, &format!("region remove-peer {right} --on {store_id} --yes --detach")).await?;
         cluster.kill(killed)?;
         cluster.spawn(killed)?;

@@ -1,6 +1,6 @@
-//! Disks that lose files, damage them, slow down, fill up, or get their space back.
+//! Disks that lose files, corrupt them, slow down, fill up, or get their space back.
 
-mod damage;
+mod corruption;
 mod disputes;
 mod files;
 mod full;
@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-pub(crate) use self::damage::await_soundness;
+pub(crate) use self::corruption::await_soundness;
 
 const TIMEOUT: Duration = Duration::from_secs(120);
 

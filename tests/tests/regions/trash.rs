@@ -35,11 +35,11 @@ async fn a_file_from_the_trash_restores_the_keys_that_a_cluster_lacks() -> Resul
     let new = Cluster::start(Options { stores: 1, ..Options::default() }).await?;
     let client = new.client().await?;
     client.put("user/0007", "newer").await?;
-    let (mut bytes, damaged) = (fs::read(&file)?, file.with_extension("damaged"));
+    let (mut bytes, corrupt) = (fs::read(&file)?, file.with_extension("damaged"));
     let middle = bytes.len() / 2;
     bytes[middle] ^= 1;
-    fs::write(&damaged, bytes)?;
-    for (path, code) in [(&damaged, 1), (&file.with_extension("missing"), 4)] {
+    fs::write(&corrupt, bytes)?;
+    for (path, code) in [(&corrupt, 1), (&file.with_extension("missing"), 4)] {
         let error = new.sheaf(&format!("trash restore {} --yes", path.display()), code).await?.error;
         ensure!(error.contains("could not read"), "{error}");
     }

@@ -29,7 +29,7 @@ const CODECS: &[&str] = &[
     "components/placement/src/core/codec",
 ];
 
-/// The actions whose failure ends a store without a region. Any other failure goes to `Shared::or_damage`.
+/// The actions whose failure ends a store without a region. Any other failure goes to `Shared::or_fail_peer`.
 const STORE_ACTIONS: &[&str] = &[
     "write the log",
     "write the data",
@@ -90,10 +90,11 @@ fn protobuf_stays_at_the_border() {
 }
 
 #[test]
-fn damage_is_reported_with_its_region() {
+fn corruption_is_reported_with_its_region() {
     let (mut violations, mut unused) = (Vec::new(), STORE_ACTIONS.to_vec());
-    let callers = sources()
-        .filter(|(name, _)| name.starts_with("components/store/src") && !name.ends_with("src/damage.rs"));
+    let callers = sources().filter(|(name, _)| {
+        name.starts_with("components/store/src") && !name.ends_with("src/error_handler.rs")
+    });
     for (name, source) in callers {
         for (at, _) in source.match_indices(".or_fatal").chain(source.match_indices(".end_store")) {
             // The first argument, which is a literal.

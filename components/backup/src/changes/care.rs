@@ -6,13 +6,13 @@ use futures::{StreamExt, TryStreamExt, stream};
 use types::WallTime;
 
 use super::{listing::Hour, timeline::bases};
-use crate::{Damage, Entry, Objects, Progress, Repository, Result, Window, limits::CONCURRENCY};
+use crate::{Corruption, Entry, Objects, Progress, Repository, Result, Window, limits::CONCURRENCY};
 
 /// The result of a check of the segments that some backups lead to.
 #[derive(Debug, Default)]
 pub struct CheckedChanges {
     pub segment_count: u64,
-    pub damage: Vec<Damage>,
+    pub corruption: Vec<Corruption>,
     /// The segments that the storage keeps back, or that have a later format. Their times count as gaps.
     pub unreadable_count: u64,
     /// The times that can be restored without a corrupt segment.
@@ -39,17 +39,17 @@ impl<O: Objects> Repository<O> {
             match read {
                 Ok(_) => Result::Ok(None),
                 Err(error) if error.is_unreadable() => Ok(Some((segment, None))),
-                Err(error) => Ok(Some((segment, Some(Damage::of(error, Vec::new(), None)?)))),
+                Err(error) => Ok(Some((segment, Some(Corruption::of(error, Vec::new(), None)?)))),
             }
         });
         let found: Vec<_> = checks.buffered(CONCURRENCY).try_collect().await?;
         // One that was pruned meanwhile is not corrupt.
         let hours = BTreeSet::from_iter(found.iter().flatten().map(|(it, _)| Hour::of(it.feed_id, it.to.ts)));
         let left = self.segments_in(hours).await?;
-        let (lacking, damage): (Vec<_>, Vec<_>) =
+        let (lacking, corruption): (Vec<_>, Vec<_>) =
             found.into_iter().flatten().filter(|(it, _)| left.binary_search(it).is_ok()).unzip();
-        let damage = Vec::from_iter(damage.into_iter().flatten());
-        let unreadable_count = (lacking.len() - damage.len()) as u64;
+        let corruption = Vec::from_iter(corruption.into_iter().flatten());
+        let unreadable_count = (lacking.len() - corruption.len()) as u64;
         let (segment_count, end) =
             (segments.len() as u64, segments.last().map(|it| it.to.resolved_ts().time()));
         segments.retain(|it| lacking.binary_search(it).is_err());
@@ -58,7 +58,7 @@ impl<O: Objects> Repository<O> {
         let froms = [first.first_time()].into_iter().chain(windows.iter().map(|it| it.to));
         let gaps =
             froms.zip(windows.iter().map(|it| it.from).chain(end)).filter(|(from, to)| from < to).collect();
-        Ok(CheckedChanges { segment_count, damage, unreadable_count, windows: timeline.offered(), gaps })
+        Ok(CheckedChanges { segment_count, corruption, unreadable_count, windows: timeline.offered(), gaps })
     }
 
     /// Removes the segments that no backup needs (B7), and the leftovers of restores. Returns the number of those segments.

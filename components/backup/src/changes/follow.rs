@@ -66,7 +66,7 @@ impl<O: Objects> Repository<O> {
         };
         let Some(last) = last else { return Ok(None) };
         match self.segment(last).await {
-            Err(Error::Damaged { .. }) => {
+            Err(Error::Corrupt { .. }) => {
                 self.objects.delete(&last.name()).await?;
                 Ok((last.from < last.to).then_some(last.from))
             }

@@ -139,7 +139,7 @@ impl<O: Objects> Repository<O> {
             }
             (header.name == name).then_some(Content { header, changes })
         };
-        decode().ok_or_else(|| Error::damaged(&name, "is malformed, or was renamed"))
+        decode().ok_or_else(|| Error::corrupt(&name, "is malformed, or was renamed"))
     }
 }
 

@@ -63,7 +63,7 @@ impl<O: Objects> Repository<O> {
         let header = self.segment(segments[last]).await?.header;
         // Two clusters may have begun in an empty repository at the same moment.
         if header.cluster_id != manifest.origin.cluster_id {
-            return Err(Error::damaged(&segments[last].name(), "has the changes of another cluster"));
+            return Err(Error::corrupt(&segments[last].name(), "has the changes of another cluster"));
         }
         manifest.origin.keyspaces.extend(header.keyspaces);
         let mut earlier_roles = manifest.origin.roles.clone();

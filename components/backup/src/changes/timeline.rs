@@ -143,6 +143,6 @@ impl Link {
 }
 
 pub(super) fn bases(entries: &[Entry]) -> Vec<Base> {
-    let sound = entries.iter().filter(|entry| entry.state != State::Damaged);
+    let sound = entries.iter().filter(|entry| entry.state != State::Corrupt);
     sound.filter_map(|entry| Some((entry.id, entry.link()?))).collect()
 }

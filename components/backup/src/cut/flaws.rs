@@ -80,7 +80,7 @@ mod tests {
             down_peers: Vec::new(),
             pending_peers: Vec::new(),
             size: RegionSize::default(),
-            soundness: Soundness { damaged_peers: vec![PeerId(1), PeerId(2)], ..Soundness::default() },
+            soundness: Soundness { corrupt_peers: vec![PeerId(1), PeerId(2)], ..Soundness::default() },
             pins: Vec::new(),
         }]);
         let sources = |answering: &[u64]| {

@@ -7,7 +7,7 @@ use types::KeyRange;
 
 use crate::{
     BackupId, Guarantee, Listing, Objects, Repository, Result, Totals, changes::Link, cut::flaws::UNCHECKED,
-    error::unless_damaged,
+    error::unless_corrupt,
 };
 
 /// One backup of a repository.
@@ -27,7 +27,7 @@ pub enum State {
     Unfinished,
     /// Its manifest is sound, and each chunk is there with its size and without a mark. Only [`Repository::verify`] reads the chunks.
     Complete,
-    Damaged,
+    Corrupt,
     /// It is complete, but has a region whose replicas differed. It can be restored, and replaces no other backup.
     Disputed,
     /// It is complete, but placement could not be asked for disputes. It replaces no other backup either.
@@ -56,7 +56,7 @@ impl<O: Objects> Repository<O> {
         {
             entries.push(self.entry(id, &listing, &sizes).await?);
         }
-        // A backup that was pruned meanwhile is not damaged.
+        // A backup that was pruned meanwhile is not corrupt.
         let left = self.list().await?.complete;
         entries.retain(|entry| entry.state == State::Unfinished || left.contains(&entry.id));
         Ok(entries)
@@ -76,13 +76,13 @@ impl<O: Objects> Repository<O> {
         }
         let manifest = match self.manifest(id).await {
             Err(error) if error.is_unreadable() => return Ok(Entry { state: State::Unreadable, ..entry }),
-            read => unless_damaged(read)?,
+            read => unless_corrupt(read)?,
         };
         let state = match manifest.as_ref().filter(|it| it.check_sizes(sizes).is_ok()) {
             Some(it) if !it.disputed_regions(&KeyRange::ALL).is_empty() => State::Disputed,
             Some(it) if it.ranges.iter().any(|range| range.state.ends_with(UNCHECKED)) => State::Unchecked,
             Some(_) => State::Complete,
-            None => State::Damaged,
+            None => State::Corrupt,
         };
         let summary = manifest.map(|manifest| Summary {
             totals: manifest.totals(&KeyRange::ALL),
@@ -100,7 +100,7 @@ impl From<State> for &'static str {
         match state {
             State::Unfinished => "unfinished",
             State::Complete => "complete",
-            State::Damaged => "damaged",
+            State::Corrupt => "damaged",
             State::Disputed => "disputed",
             State::Unchecked => "unchecked",
             State::Unreadable => "unreadable",

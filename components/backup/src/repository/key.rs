@@ -13,7 +13,7 @@ const ID_LEN: usize = 16;
 
 /// The keys with which a repository encrypts its objects, and names and divides its chunks.
 pub struct Key {
-    /// Each object has it, so that another key is not taken for damage.
+    /// Each object has it, so that another key is not taken for corruption.
     id: [u8; ID_LEN],
     cipher: LessSafeKey,
     /// A plain hash would let anyone confirm a guess of a chunk.
@@ -59,7 +59,7 @@ impl Key {
     }
 
     pub(super) fn decrypt(&self, name: &str, bytes: &[u8]) -> Result<Vec<u8>> {
-        let forged = || Error::damaged(name, "has changed: it was not encrypted with this content and name");
+        let forged = || Error::corrupt(name, "has changed: it was not encrypted with this content and name");
         let (bytes, nonce) =
             bytes.strip_suffix(&self.id).ok_or(KeyFlaw::Wrong)?.split_last_chunk().ok_or_else(forged)?;
         let mut bytes = bytes.to_vec();

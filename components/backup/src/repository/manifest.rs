@@ -122,7 +122,7 @@ impl Manifest {
     /// Fails with the first chunk that `sizes` lacks, or has with another size.
     pub(crate) fn check_sizes(&self, sizes: &BTreeMap<String, u64>) -> crate::Result<()> {
         let lacking = self.chunks().find(|chunk| !chunk.is_among(sizes));
-        lacking.map_or(Ok(()), |chunk| Err(Error::damaged(&chunk.name(), "is missing, or has another size")))
+        lacking.map_or(Ok(()), |chunk| Err(Error::corrupt(&chunk.name(), "is missing, or has another size")))
     }
 
     /// Divides `range` into spans without a gap, each with the chunk that has all of its pairs. The span before the first

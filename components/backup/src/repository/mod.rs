@@ -31,7 +31,7 @@ use types::StoredPair;
 use self::{claim::Claim, manifest::Chunk};
 use crate::{
     BackupId, Error, Key, KeyFlaw, Manifest, Objects, Result,
-    error::unless_damaged,
+    error::unless_corrupt,
     limits::{CHUNK_BYTES_MAX, MANIFEST_BYTES_MAX},
 };
 
@@ -99,7 +99,7 @@ impl<O: Objects> Repository<O> {
                 return if self.key.is_some() { Err(KeyFlaw::Needless.into()) } else { Ok(()) };
             }
             match object::open(&name, &object, MANIFEST_BYTES_MAX, self.key.as_ref()) {
-                Err(Error::Damaged { .. } | Error::LaterFormat { .. }) => {}
+                Err(Error::Corrupt { .. } | Error::LaterFormat { .. }) => {}
                 opened => return opened.map(drop),
             }
         }
@@ -128,14 +128,14 @@ impl<O: Objects> Repository<O> {
         self.manifest_in(id, MANIFEST).await
     }
 
-    /// Returns the copy of a manifest in a claim, unless that is damaged or gone.
+    /// Returns the copy of a manifest in a claim, unless that is corrupt or gone.
     pub(crate) async fn claimed(&self, claim: Claim) -> Result<Option<Manifest>> {
-        unless_damaged(self.manifest_in(claim.id, &claim.to_string()).await)
+        unless_corrupt(self.manifest_in(claim.id, &claim.to_string()).await)
     }
 
     async fn manifest_in(&self, id: BackupId, part: &str) -> Result<Manifest> {
         let manifest: Manifest = self.get_json(id, part).await?;
-        manifest.check(id).map_err(|cause| Error::damaged(&name_of(id, part), cause))?;
+        manifest.check(id).map_err(|cause| Error::corrupt(&name_of(id, part), cause))?;
         Ok(manifest)
     }
 
@@ -155,17 +155,17 @@ impl<O: Objects> Repository<O> {
                 && pairs.len() as u64 == chunk.pair_count
                 && pairs.first().is_some_and(|pair| pair.key == chunk.first_key)
         });
-        pairs.ok_or_else(|| Error::damaged(&chunk.name(), "does not match its manifest"))
+        pairs.ok_or_else(|| Error::corrupt(&chunk.name(), "does not match its manifest"))
     }
 
     async fn chunk_content(&self, name: &str) -> Result<Bytes> {
         self.get_part(name, CHUNK_BYTES_MAX).await
     }
 
-    /// Reads a chunk or a segment. The manifests decide about the key, so another one is damage here.
+    /// Reads a chunk or a segment. The manifests decide about the key, so another one is corruption here.
     pub(crate) async fn get_part(&self, name: &str, bytes_max: u64) -> Result<Bytes> {
         match self.get(name, bytes_max).await {
-            Err(Error::Key(_)) => Err(Error::damaged(name, "is not encrypted as its manifest is")),
+            Err(Error::Key(_)) => Err(Error::corrupt(name, "is not encrypted as its manifest is")),
             read => read,
         }
     }
@@ -181,7 +181,7 @@ impl<O: Objects> Repository<O> {
         let name = name_of(id, part);
         let content = self.get(&name, MANIFEST_BYTES_MAX).await?;
         serde_json::from_slice(&content)
-            .map_err(|error| Error::damaged(&name, format!("is malformed: {error}")))
+            .map_err(|error| Error::corrupt(&name, format!("is malformed: {error}")))
     }
 
     pub(crate) async fn put_json(&self, id: BackupId, part: &str, value: &impl Serialize) -> Result<()> {
@@ -200,7 +200,7 @@ impl<O: Objects> Repository<O> {
     }
 
     async fn get(&self, name: &str, bytes_max: u64) -> Result<Bytes> {
-        let object = self.objects.get(name).await?.ok_or_else(|| Error::damaged(name, "is missing"))?;
+        let object = self.objects.get(name).await?.ok_or_else(|| Error::corrupt(name, "is missing"))?;
         object::open(name, &object, bytes_max, self.key.as_ref())
     }
 }

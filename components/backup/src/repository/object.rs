@@ -35,10 +35,10 @@ pub(super) fn open(name: &str, object: &[u8], bytes_max: u64, key: Option<&Key>)
     let head = TRAILER_HEAD.map(u32::to_le_bytes).concat();
     let split = object.split_last_chunk::<16>().filter(|(_, trailer)| trailer.starts_with(&head));
     let (frame, trailer) =
-        split.ok_or_else(|| Error::damaged(name, "is truncated, or its end has changed"))?;
+        split.ok_or_else(|| Error::corrupt(name, "is truncated, or its end has changed"))?;
     let [format, checksum] = [2, 3].map(|at| u32::from_le_bytes(trailer.as_chunks::<4>().0[at]));
     if checksum != crc32c::crc32c(&object[..object.len() - 4]) {
-        return Err(Error::damaged(name, "has changed: its checksum is wrong"));
+        return Err(Error::corrupt(name, "has changed: its checksum is wrong"));
     }
     let frame = match (format, key) {
         (PLAIN, None) => Cow::Borrowed(frame),
@@ -50,9 +50,9 @@ pub(super) fn open(name: &str, object: &[u8], bytes_max: u64, key: Option<&Key>)
     let mut content = Vec::new();
     zstd::Decoder::with_buffer(&frame[..])
         .and_then(|decoder| decoder.take(bytes_max + 1).read_to_end(&mut content))
-        .map_err(|error| Error::damaged(name, format!("cannot be unpacked: {error}")))?;
+        .map_err(|error| Error::corrupt(name, format!("cannot be unpacked: {error}")))?;
     if content.len() as u64 > bytes_max {
-        return Err(Error::damaged(name, format!("has more than {bytes_max} bytes")));
+        return Err(Error::corrupt(name, format!("has more than {bytes_max} bytes")));
     }
     Ok(content.into())
 }
@@ -72,22 +72,22 @@ mod tests {
         for key in [None, Some(&key(1))] {
             let object = seal("it", CONTENT, key);
             assert_eq!(open("it", &object, 26, key).expect("it is sound"), CONTENT);
-            let is_damaged = |object: &[u8], bytes_max| {
-                matches!(open("it", object, bytes_max, key), Err(Error::Damaged { .. }))
+            let is_corrupt = |object: &[u8], bytes_max| {
+                matches!(open("it", object, bytes_max, key), Err(Error::Corrupt { .. }))
             };
             for bit in 0..8 * object.len() {
                 let mut changed = object.to_vec();
                 changed[bit / 8] ^= 1 << (bit % 8);
-                assert!(is_damaged(&changed, 26) && is_damaged(&object[..bit / 8], 26), "bit {bit}");
+                assert!(is_corrupt(&changed, 26) && is_corrupt(&object[..bit / 8], 26), "bit {bit}");
             }
-            assert!(is_damaged(&object, 25), "the content is too large");
+            assert!(is_corrupt(&object, 25), "the content is too large");
         }
     }
 
     #[test]
     fn a_forgery_with_a_right_checksum_is_noticed() {
         let object = seal("it", CONTENT, Some(&key(1)));
-        assert!(matches!(open("other", &object, 26, Some(&key(1))), Err(Error::Damaged { .. })));
+        assert!(matches!(open("other", &object, 26, Some(&key(1))), Err(Error::Corrupt { .. })));
         for at in 0..object.len() - 16 {
             let mut body = object[..object.len() - 16].to_vec();
             body[at] ^= 1;
@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn a_later_format_is_no_damage() {
+    fn a_later_format_is_no_corruption() {
         assert!(matches!(
             open("it", &with_trailer(Vec::new(), 3), 1, None),
             Err(Error::LaterFormat { format: 3, .. })

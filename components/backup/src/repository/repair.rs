@@ -11,7 +11,7 @@ use bytes::Bytes;
 use super::{chunk, manifest::Chunk};
 use crate::{
     BackupId, Objects, Repository, Result, Verified,
-    error::{if_usable, unless_damaged},
+    error::{if_usable, unless_corrupt},
 };
 
 /// The end of a mark's name, behind the name of its chunk.
@@ -31,7 +31,7 @@ impl<O: Objects> Repository<O> {
         let objects = self.objects.list("chunks").await?;
         // A missing chunk shows without a mark.
         let is_due = |name: &&String| objects.contains_key(*name) && !objects.contains_key(&mark_of(name));
-        for name in verified.damage.iter().map(|damage| &damage.object).filter(is_due) {
+        for name in verified.corruption.iter().map(|corruption| &corruption.object).filter(is_due) {
             self.objects.put(&mark_of(name), Bytes::new()).await?;
         }
         for name in marked(&objects).filter(|name| verified.intact.contains(*name)) {
@@ -45,16 +45,16 @@ impl<O: Objects> Repository<O> {
         self.mark(verified).await?;
         let (chunks, mut repaired) = (self.unmarked_chunks().await?, Repaired::default());
         let uploaders: BTreeSet<_> = chunks.keys().filter_map(|name| Chunk::uploader(name)).collect();
-        for damage in &verified.damage {
-            if let Some(chunk) = &damage.chunk {
+        for corruption in &verified.corruption {
+            if let Some(chunk) = &corruption.chunk {
                 let names = uploaders.iter().rev().map(|id| Chunk::name_of(*id, &chunk.sha256));
                 if self.replace(chunk, names.filter(|name| chunks.contains_key(name))).await? {
-                    self.objects.delete(&mark_of(&damage.object)).await?;
+                    self.objects.delete(&mark_of(&corruption.object)).await?;
                     repaired.chunk_count += 1;
                     continue;
                 }
             }
-            repaired.corrupt.extend(&damage.backups);
+            repaired.corrupt.extend(&corruption.backups);
         }
         Ok(repaired)
     }
@@ -87,7 +87,7 @@ impl<O: Objects> Repository<O> {
                 && object.len() as u64 == chunk.object_bytes
             {
                 self.objects.put(&chunk.name(), object).await?;
-                return Ok(unless_damaged(self.pairs(chunk).await)?.is_some());
+                return Ok(unless_corrupt(self.pairs(chunk).await)?.is_some());
             }
         }
         Ok(false)

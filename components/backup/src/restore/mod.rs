@@ -104,7 +104,7 @@ impl<O: Objects> Repository<O> {
         let id = named.or_else(|| listing.complete.last().copied()).ok_or(Error::NoBackup(None))?;
         let manifest = match earlier_claim(&listing, id, options.cluster_id, &seen) {
             _ if listing.complete.contains(&id) => match self.manifest(id).await {
-                Err(Error::Damaged { .. }) if !self.list().await?.complete.contains(&id) => {
+                Err(Error::Corrupt { .. }) if !self.list().await?.complete.contains(&id) => {
                     return Err(Error::Overtaken(id));
                 }
                 read => Some(read?),
@@ -207,7 +207,7 @@ impl<O: Objects, C: Stores + Target> Restore<'_, O, C> {
         let id = self.manifest.id;
         let is_gone =
             |listing: Listing| !listing.complete.contains(&id) && listing.restored_into(id).is_none();
-        if matches!(read, Err(Error::Damaged { .. })) && self.repository.list().await.is_ok_and(is_gone) {
+        if matches!(read, Err(Error::Corrupt { .. })) && self.repository.list().await.is_ok_and(is_gone) {
             return Err(Error::Pruned(id));
         }
         read
@@ -237,9 +237,9 @@ impl<O: Objects, C: Stores + Target> Restore<'_, O, C> {
         let open = record_of(&self.manifest, &self.options, self.cluster.draw_owner().await?);
         self.keeps_claim.set(true);
         let restored = self.run_as(&open, was_empty, progress).await;
-        // No repetition mends damage, and no key was deleted for this backup.
+        // No repetition mends corruption, and no key was deleted for this backup.
         self.keeps_claim
-            .set(!(was_empty && matches!(restored, Err(Error::Damaged { .. } | Error::NotEmpty(_)))));
+            .set(!(was_empty && matches!(restored, Err(Error::Corrupt { .. } | Error::NotEmpty(_)))));
         restored
     }
 

@@ -232,9 +232,9 @@ fn a_segment_that_is_swapped_or_missing_ends_the_window_and_a_torn_last_one_is_w
     let swapped = followed.objects.0.borrow()[other].clone();
     followed.objects.0.borrow_mut().insert(victim.clone(), swapped);
     let checked = followed.verify();
-    assert_eq!((&checked.damage[0].object, checked.gaps.len()), (victim, 1));
+    assert_eq!((&checked.corruption[0].object, checked.gaps.len()), (victim, 1));
     followed.restore_at(checked.windows[0].to).unwrap();
-    assert!(matches!(followed.restore_at(end), Err(Error::Damaged { .. })));
+    assert!(matches!(followed.restore_at(end), Err(Error::Corrupt { .. })));
     followed.objects.0.borrow_mut().remove(victim);
     assert_eq!(followed.verify().gaps, checked.gaps);
     assert!(matches!(followed.restore_at(end), Err(Error::NotCovered(_))));
@@ -390,7 +390,7 @@ fn an_unreadable_backup_keeps_its_chunks_and_stops_only_its_own_restore() {
         Err(Error::Refused(_))
     ));
     let verified = block_on(repository.verify_readable(&[old, new], &KeyRange::ALL, &progress)).unwrap();
-    assert_eq!((verified.unreadable, verified.damage.len()), ([old].into(), 0));
+    assert_eq!((verified.unreadable, verified.corruption.len()), ([old].into(), 0));
 
     block_on(prune(&observed, Retention::default())).unwrap();
     assert_eq!(followed.names("chunks"), chunks);

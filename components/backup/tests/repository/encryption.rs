@@ -43,7 +43,7 @@ fn an_encrypted_backup_is_incremental_and_shows_no_key() -> Result<()> {
 }
 
 #[test]
-fn a_key_that_does_not_fit_is_named_from_the_first_object_on_and_despite_damage() -> Result<()> {
+fn a_key_that_does_not_fit_is_named_from_the_first_object_on_and_despite_corruption() -> Result<()> {
     let cluster = MemCluster::default();
     for (own, given, flaw) in [
         (Some(1), None, KeyFlaw::Missing),

@@ -25,7 +25,7 @@ enum Verb {
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Start {
     Sound,
-    NewestDamaged,
+    NewestCorrupt,
     OpenRestore,
     UnfinishedBackup,
 }
@@ -41,7 +41,7 @@ enum Fault {
 
 const VERBS: [Verb; 6] =
     [Verb::Create, Verb::Restore, Verb::Abandon, Verb::Prune, Verb::PruneUnfinished, Verb::Verify];
-const STARTS: [Start; 4] = [Start::Sound, Start::NewestDamaged, Start::OpenRestore, Start::UnfinishedBackup];
+const STARTS: [Start; 4] = [Start::Sound, Start::NewestCorrupt, Start::OpenRestore, Start::UnfinishedBackup];
 
 /// More requests than any command makes.
 const TO_THE_END: u64 = 1_000;
@@ -53,8 +53,8 @@ struct World {
     cluster: MemCluster,
     fault: Fault,
     oldest: BackupId,
-    /// The beginning of the name of the chunk that was damaged on purpose.
-    damaged: Option<String>,
+    /// The beginning of the name of the chunk that was corrupt on purpose.
+    corrupt: Option<String>,
     /// Every state of the cluster while no restore was open.
     whole: RefCell<Vec<Pairs>>,
     /// The number of restores that have ended.
@@ -85,19 +85,19 @@ impl World {
             }
         }
         let [oldest, newest] = ids(&objects)[..] else { panic!("there are two") };
-        let damaged = (start == Start::NewestDamaged).then(|| format!("chunks/{newest}"));
+        let corrupt = (start == Start::NewestCorrupt).then(|| format!("chunks/{newest}"));
         let world = World {
             objects,
             cluster,
             fault,
             oldest,
-            damaged,
+            corrupt,
             whole: whole.into(),
             ended_count: Cell::new(0),
         };
         match start {
             Start::Sound => {}
-            Start::NewestDamaged => flip(&world.objects, "chunks"),
+            Start::NewestCorrupt => flip(&world.objects, "chunks"),
             Start::OpenRestore => interrupt_restore(&world.objects, &world.cluster, replacing(Some(oldest))),
             Start::UnfinishedBackup => {
                 drop(run_for(10 + random.below(25), create(world.objects.clone(), &world.cluster)))
@@ -106,7 +106,7 @@ impl World {
         world
     }
 
-    /// Runs a command. It may fail for another one, but none finds damage that was not there.
+    /// Runs a command. It may fail for another one, but none finds corruption that was not there.
     async fn run(&self, verb: Verb) -> Checked {
         let (repository, cluster) = (Repository::new(self.objects.clone()), &self.cluster);
         let run = async {
@@ -120,15 +120,15 @@ impl World {
                 }
                 Verb::Verify => {
                     let ids = Vec::from_iter(repository.list().await?.complete);
-                    let mut damage = repository
+                    let mut corruption = repository
                         .verify(&ids, &KeyRange::ALL, &Progress::default())
                         .await?
-                        .damage
+                        .corruption
                         .into_iter();
-                    if let Some(backup::Damage { object, cause, .. }) =
-                        damage.find(|it| !self.is_on_purpose(&it.object))
+                    if let Some(backup::Corruption { object, cause, .. }) =
+                        corruption.find(|it| !self.is_on_purpose(&it.object))
                     {
-                        return Err(Error::Damaged { object, cause });
+                        return Err(Error::Corrupt { object, cause });
                     }
                 }
             }
@@ -148,7 +148,7 @@ impl World {
     }
 
     fn is_on_purpose(&self, object: &str) -> bool {
-        self.damaged.as_ref().is_some_and(|damaged| object.starts_with(damaged))
+        self.corrupt.as_ref().is_some_and(|corrupt| object.starts_with(corrupt))
     }
 
     fn is_open(&self) -> bool {
@@ -195,7 +195,7 @@ impl World {
         for id in ids(&self.objects) {
             let target = MemCluster::default();
             match block_on(restore_with(&repository, &target, replacing(Some(id)))) {
-                Err(Error::Damaged { object, .. }) if self.is_on_purpose(&object) => continue,
+                Err(Error::Corrupt { object, .. }) if self.is_on_purpose(&object) => continue,
                 restored => {
                     restored.map_err(|error| format!("a complete backup is not restored: {error}"))?
                 }

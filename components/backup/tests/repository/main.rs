@@ -1,4 +1,4 @@
-//! The procedures over a repository in memory: increments, interruptions at every step, and damage.
+//! The procedures over a repository in memory: increments, interruptions at every step, and corruption.
 
 mod changes;
 mod disputes;
@@ -171,7 +171,7 @@ fn a_backup_resumes_after_a_kill_at_any_step_with_or_without_its_pin() -> Result
             manifest.totals(&KeyRange::ALL).stored_bytes,
             "after {poll_count} polls"
         );
-        assert!(verify(&objects).damage.is_empty());
+        assert!(verify(&objects).corruption.is_empty());
     }
     Ok(())
 }
@@ -299,7 +299,7 @@ fn every_missing_cut_changed_or_swapped_object_is_found() -> Result<()> {
     block_on(create(objects.clone(), &cluster))?;
     let sound = objects.0.borrow().clone();
     let filled: Vec<_> = sound.iter().filter(|(_, bytes)| !bytes.is_empty()).collect();
-    assert!(filled.len() > 4 && verify(&objects).damage.is_empty());
+    assert!(filled.len() > 4 && verify(&objects).corruption.is_empty());
     for (at, (name, bytes)) in filled.iter().enumerate() {
         let mut flipped = bytes.to_vec();
         flipped[bytes.len() / 2] ^= 1;
@@ -312,7 +312,10 @@ fn every_missing_cut_changed_or_swapped_object_is_found() -> Result<()> {
             if is_lost_manifest {
                 assert_eq!(block_on(Repository::new(objects.clone()).list())?.unfinished.len(), 1);
             } else {
-                assert!(verify(&objects).damage.iter().map(|damage| &damage.object).eq([*name]), "{name}");
+                assert!(
+                    verify(&objects).corruption.iter().map(|corruption| &corruption.object).eq([*name]),
+                    "{name}"
+                );
             }
         }
     }
@@ -327,8 +330,11 @@ fn a_backup_reuses_no_chunk_that_is_missing_or_cut() -> Result<()> {
     let (name, bytes) = take_last_chunk(&objects);
     objects.0.borrow_mut().insert(name, bytes.slice(..9));
     let id = block_on(create(objects.clone(), &cluster))?.manifest.id;
-    let damage = verify(&objects).damage;
-    assert!(damage.len() == 2 && damage.iter().all(|damage| !damage.backups.contains(&id)), "{damage:?}");
+    let corruption = verify(&objects).corruption;
+    assert!(
+        corruption.len() == 2 && corruption.iter().all(|corruption| !corruption.backups.contains(&id)),
+        "{corruption:?}"
+    );
     Ok(())
 }
 
@@ -356,7 +362,7 @@ fn a_backup_that_another_command_finishes_succeeds_without_a_second_cut() -> Res
         if objects.0.borrow().keys().any(|name| name.ends_with("/cut")) && ids(&objects).is_empty() {
             let second = block_on(create(objects.clone(), &cluster))?.manifest;
             assert_eq!(block_on(first)?.manifest.taken_at_millis, second.taken_at_millis);
-            assert_eq!((ids(&objects), verify(&objects).damage.len()), (vec![second.id], 0));
+            assert_eq!((ids(&objects), verify(&objects).corruption.len()), (vec![second.id], 0));
         }
     }
     Ok(())

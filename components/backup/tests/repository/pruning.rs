@@ -54,7 +54,7 @@ fn the_newest_sound_backup_stays_under_every_rule() -> Result<()> {
             };
             assert!(matches!(remove(all[1]), Err(Error::Needed { .. })));
             assert_eq!(pruned.chunk_count + remove(all[2])?.chunk_count, 2);
-            assert!(ids(&objects) == [all[1]] && verify(&objects).damage.is_empty());
+            assert!(ids(&objects) == [all[1]] && verify(&objects).corruption.is_empty());
         }
     }
     Ok(())
@@ -70,7 +70,7 @@ fn without_a_sound_backup_nothing_is_removed() -> Result<()> {
     assert!(*objects.0.borrow() == before);
     assert_eq!(
         block_on(Repository::new(objects).catalog(Some(all[2])))?[0].state,
-        State::Damaged,
+        State::Corrupt,
         "a chunk is missing"
     );
     Ok(())

@@ -2,7 +2,7 @@
 
 use backup::{
     Repaired,
-    State::{self, Complete, Damaged},
+    State::{self, Complete, Corrupt},
 };
 
 use super::*;
@@ -35,7 +35,7 @@ fn a_marked_chunk_is_not_reused_and_its_duplicate_repairs_it_after_a_kill_at_any
             let (repository, objects, cluster) = corrupt(key)?;
             assert_eq!(block_on(repair(&repository))?.corrupt.len(), 2);
             block_on(repository.create(&cluster, &options(), &Progress::default()))?;
-            assert_eq!(states(&repository)?, [Damaged, Damaged, Complete]);
+            assert_eq!(states(&repository)?, [Corrupt, Corrupt, Complete]);
             let first = run_for(poll_count, repair(&repository));
             assert!(block_on(repair(&repository))?.corrupt.is_empty());
             assert_eq!(states(&repository)?, [Complete; 3]);
@@ -58,7 +58,7 @@ fn a_chunk_without_a_duplicate_stays_marked_until_it_is_pruned() -> Result<()> {
     block_on(create(objects.clone(), &cluster))?;
     assert_eq!(block_on(repair(&repository))?.chunk_count, 0);
     block_on(prune(objects.clone(), Retention::default()))?;
-    assert_eq!(states(&repository)?, [Damaged, Damaged, Complete]);
+    assert_eq!(states(&repository)?, [Corrupt, Corrupt, Complete]);
     block_on(prune(objects.clone(), KEEP_ONE))?;
     assert_eq!(block_on(objects.list("chunks"))?.len(), 1);
     Ok(())
@@ -73,6 +73,6 @@ fn a_pruning_marks_the_corrupt_chunks_that_its_plan_has_read() -> Result<()> {
     }
     flip(&objects, "chunks");
     block_on(prune(objects.clone(), KEEP_ONE))?;
-    assert_eq!(states(&Repository::new(objects))?, [Complete, Damaged]);
+    assert_eq!(states(&Repository::new(objects))?, [Complete, Corrupt]);
     Ok(())
 }

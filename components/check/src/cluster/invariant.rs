@@ -39,7 +39,7 @@ pub enum Invariant {
     Budget,
     /// I18: in a settled cluster each region has a leader, and each peer has all of its data.
     Served,
-    /// I20: a peer with damaged data does not lead.
+    /// I20: a peer with corrupt data does not lead.
     Quarantine,
 }
 

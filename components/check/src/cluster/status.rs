@@ -48,7 +48,7 @@ pub struct PeerStatus {
     pub lease_until: Option<Instant>,
     /// A digest of the peer's data at `applied`, if there is one. Equal data have equal digests.
     pub digest: Option<u128>,
-    /// True if the peer is in quarantine. Then its log or its data are damaged, and no other peer relies on them.
+    /// True if the peer is in quarantine. Then its log or its data are corrupt, and no other peer relies on them.
     pub is_quarantined: bool,
     /// The peer's log and its durable part, if the status contains them.
     pub log: Option<LogStatus>,

@@ -1,7 +1,7 @@
 //! `sheaf backup create`.
 
 use backup::{
-    BackupId, CreateOptions, Created, Damage, Entry, Error, Guarantee, Progress, Repository, Retention,
+    BackupId, Corruption, CreateOptions, Created, Entry, Error, Guarantee, Progress, Repository, Retention,
     State, Verified,
 };
 use client::KeyRange;
@@ -89,7 +89,7 @@ async fn make_intact(
     verifies: bool,
 ) -> Result<Created> {
     let (mut created, mut verified) = make(repository, cluster, &options, verifies).await?;
-    if let Some(cause) = first_damage(&verified).filter(|_| !options.is_full) {
+    if let Some(cause) = first_corruption(&verified).filter(|_| !options.is_full) {
         let (id, inherited, progress) = (created.manifest.id, verified, Progress::default());
         print_error(&format!("Backup {id} is CORRUPT: {cause}. A full one follows, and replaces it."));
         options.is_full = true;
@@ -102,7 +102,7 @@ async fn make_intact(
             warn(error, "the replaced backup stays: remove it with `sheaf backup prune --id`");
         }
     }
-    let Some(cause) = first_damage(&verified) else { return Ok(created) };
+    let Some(cause) = first_corruption(&verified) else { return Ok(created) };
     repair(repository, &verified).await?;
     Err(cause.into())
 }
@@ -126,9 +126,9 @@ async fn make(
     watch(&progress, Box::pin(work)).await?.map_err(|error| cluster.failure(error))
 }
 
-fn first_damage(verified: &Verified) -> Option<Error> {
-    let Damage { object, cause, .. } = verified.damage.first()?;
-    Some(Error::Damaged { object: object.clone(), cause: cause.clone() })
+fn first_corruption(verified: &Verified) -> Option<Error> {
+    let Corruption { object, cause, .. } = verified.corruption.first()?;
+    Some(Error::Corrupt { object: object.clone(), cause: cause.clone() })
 }
 
 /// Replaces or marks the corrupt chunks, which older backups may need too.
@@ -137,7 +137,7 @@ async fn repair(repository: &Repository<Storage>, verified: &Verified) -> Result
         Ok(repaired) => print_error(&format!(
             "Repaired {} of {}.",
             repaired.chunk_count,
-            units::counted(verified.damage.len() as u64, "corrupt object")
+            units::counted(verified.corruption.len() as u64, "corrupt object")
         )),
         Err(error) => warn(error, "older backups may be corrupt: run `sheaf backup repair`"),
     }
@@ -164,7 +164,7 @@ async fn count_corrupt(repository: &Repository<Storage>, cluster: &Cluster, plac
 }
 
 pub(super) fn corrupt_among(entries: &[Entry]) -> u64 {
-    entries.iter().filter(|entry| entry.state == State::Damaged).count() as u64
+    entries.iter().filter(|entry| entry.state == State::Corrupt).count() as u64
 }
 
 /// Prints an error that does not affect the new backup. Another exit code would make the daily unit repeat the backup.

@@ -30,7 +30,7 @@ pub(super) fn of(error: Error, key_mode: KeyMode) -> Failure {
         Error::SnapshotLost { .. } => Failure::new(Code::Unavailable, "the stores have dropped the backup's snapshots too many times")
             .because(&error)
             .hint("look at `sheaf check`"),
-        Error::Damaged { .. } => Failure::new(Code::Failed, "the repository is corrupt")
+        Error::Corrupt { .. } => Failure::new(Code::Failed, "the repository is corrupt")
             .because(&error)
             .hint("`sheaf backup verify` lists the affected backups"),
         Error::LaterFormat { .. } => hinted(Code::Refused, "use a newer binary"),

@@ -1,6 +1,8 @@
 //! `sheaf backup list`, `show` and `verify`. They need no cluster.
 
-use backup::{BackupId, CheckedChanges, Damage, Entry, Guarantee, Progress, State, Times, Totals, Verified};
+use backup::{
+    BackupId, CheckedChanges, Corruption, Entry, Guarantee, Progress, State, Times, Totals, Verified,
+};
 use client::KeyRange;
 use serde::Serialize;
 use serde_json::json;
@@ -128,7 +130,7 @@ pub(super) async fn verify(Args { place, id, output }: Args) -> Result<Code> {
         }
         let mut entries = repository.catalog(id).await?;
         let is_lacking = |entry: &&mut Entry| !is_sound(&verified, entry.id);
-        entries.iter_mut().filter(is_lacking).for_each(|entry| entry.state = State::Damaged);
+        entries.iter_mut().filter(is_lacking).for_each(|entry| entry.state = State::Corrupt);
         // One backup is restored without changes.
         let changes =
             watch(&progress, repository.verify_changes(if id.is_none() { &entries } else { &[] }, &progress))
@@ -148,18 +150,18 @@ fn verdict(
     verified: &Verified,
     changes: &CheckedChanges,
 ) -> Answer {
-    let Verified { chunk_count, stored_bytes, damage, .. } = verified;
-    let damage = Vec::from_iter(damage.iter().chain(&changes.damage));
+    let Verified { chunk_count, stored_bytes, corruption, .. } = verified;
+    let corruption = Vec::from_iter(corruption.iter().chain(&changes.corruption));
     let sound: Vec<_> = ids.iter().filter(|id| is_sound(verified, **id)).collect();
     let unread = unread_lines(verified, changes.unreadable_count);
     let (backups, chunks) =
         (units::counted(ids.len() as u64, "backup"), units::counted(*chunk_count, "chunk"));
-    let head = match damage.len() {
+    let head = match corruption.len() {
         0 if !unread.is_empty() => {
             format!("Intact: {} of {backups}. Some objects are UNREADABLE.", sound.len())
         }
         0 => format!("Intact: {backups} with {chunks}, {}.", units::size(*stored_bytes)),
-        count if verified.damage.is_empty() => format!(
+        count if verified.corruption.is_empty() => format!(
             "CORRUPT: {} of changes. The backups themselves are intact.",
             units::counted(count as u64, "segment")
         ),
@@ -169,22 +171,22 @@ fn verdict(
             ids.len() - sound.len()
         ),
     };
-    let row = |damage: &Damage| {
-        let backups: Vec<_> = damage.backups.iter().map(BackupId::to_string).collect();
-        [damage.object.clone().into(), backups.join(",").into(), damage.cause.clone().into()]
+    let row = |corruption: &Corruption| {
+        let backups: Vec<_> = corruption.backups.iter().map(BackupId::to_string).collect();
+        [corruption.object.clone().into(), backups.join(",").into(), corruption.cause.clone().into()]
     };
     let restorable = spans_json(changes.windows.iter().map(|it| (it.from, it.to)));
     let of_changes = json!({ "segments": changes.segment_count, "restorable": restorable, "gaps": spans_json(changes.gaps.iter().copied()) });
     let gaps = changes.gaps.iter().map(|(from, to)| {
         format!("The times between {} and {} CANNOT be restored.", exact(*from), exact(*to))
     });
-    let data = json!({ "sound": sound, "unfinished": unfinished, "disputed": disputed, "chunks": chunk_count, "stored_bytes": stored_bytes, "damage": damage, "changes": of_changes });
+    let data = json!({ "sound": sound, "unfinished": unfinished, "disputed": disputed, "chunks": chunk_count, "stored_bytes": stored_bytes, "damage": corruption, "changes": of_changes });
     let remark =
         |id| format!("Backup {id} has no manifest: it is running, was interrupted, or has lost that object.");
     Answer::new("sheaf.backup.verify/v1", data, head)
         .table(
             "damage",
-            Table::new([Left("OBJECT"), Left("BACKUPS"), Left("CAUSE")], damage.iter().copied().map(row)),
+            Table::new([Left("OBJECT"), Left("BACKUPS"), Left("CAUSE")], corruption.iter().copied().map(row)),
         )
         .foot(window_lines(&changes.windows).chain(gaps))
         .code_if(!unread.is_empty(), Code::Attention)
@@ -193,22 +195,22 @@ fn verdict(
             disputed.iter().map(|id| format!("Backup {id} may have wrong values: it has a disputed region.")),
         )
         .foot(
-            (!damage.is_empty()).then(|| {
+            (!corruption.is_empty()).then(|| {
                 format!("To make a backup that needs none of them: {} --full", place.command("create"))
             }),
         )
         .foot(
             verified
-                .damage
+                .corruption
                 .first()
                 .map(|_| format!("To repair the others from it: {}", place.command("repair"))),
         )
         .code_if(!unfinished.is_empty() || !disputed.is_empty() || !changes.gaps.is_empty(), Code::Attention)
-        .code_if(!damage.is_empty(), Code::Failed)
+        .code_if(!corruption.is_empty(), Code::Failed)
 }
 
 fn is_sound(verified: &Verified, id: BackupId) -> bool {
-    !verified.unreadable.contains(&id) && verified.damage.iter().all(|it| !it.backups.contains(&id))
+    !verified.unreadable.contains(&id) && verified.corruption.iter().all(|it| !it.backups.contains(&id))
 }
 
 /// Names what a check could not read.

@@ -128,7 +128,7 @@ fn report(place: &Place, pruning: &Pruning, pruned: Pruned) -> Code {
         .for_each(|id| print_line(&format!("Backup {id} stays, because a restore of it has begun.")));
     let mut code = Code::Done;
     for Entry { id, .. } in
-        pruning.with_disposition(Disposition::Kept).filter(|entry| entry.state == State::Damaged)
+        pruning.with_disposition(Disposition::Kept).filter(|entry| entry.state == State::Corrupt)
     {
         let chunks =
             if unreadable == Some(*id) { ", and all chunks that it may reference are kept" } else { "" };

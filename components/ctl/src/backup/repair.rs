@@ -33,7 +33,7 @@ pub(super) async fn run(Args { place, dry_run, yes }: Args) -> Result<Code> {
     }
     let verified = watch(&progress, repository.verify_readable(&ids, &KeyRange::ALL, &progress)).await??;
     unread_lines(&verified, 0).iter().for_each(|line| print_line(line));
-    let objects = units::counted(verified.damage.len() as u64, "corrupt object");
+    let objects = units::counted(verified.corruption.len() as u64, "corrupt object");
     let consequences = format!(
         "The repository has {objects}. Each corrupt chunk will be replaced from a duplicate, or else marked as corrupt"
     );

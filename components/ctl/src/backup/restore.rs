@@ -219,7 +219,7 @@ async fn prepare<'a>(
             };
             return refused(&format!("another restore is open. {}", restore_text(&other, key_mode)), hint);
         }
-        Err(damage @ Error::Damaged { .. }) if at.is_some() => return Err(not_restorable(&damage)),
+        Err(corruption @ Error::Corrupt { .. }) if at.is_some() => return Err(not_restorable(&corruption)),
         prepared => prepared?,
     };
     check_cluster(args, cluster, &restore.manifest)?;
@@ -249,13 +249,13 @@ async fn carry_out(args: &Args, cluster: &Cluster, restore: &mut Restore<'_>) ->
         restore.facts(is_dry_run, &progress).await
     };
     let facts = match watch(&progress, Box::pin(work)).await? {
-        Err(damage @ Error::Damaged { .. }) if restore.options.at.is_some() => {
-            return Err(not_restorable(&damage));
+        Err(corruption @ Error::Corrupt { .. }) if restore.options.at.is_some() => {
+            return Err(not_restorable(&corruption));
         }
-        Err(damage @ Error::Damaged { .. }) => {
+        Err(corruption @ Error::Corrupt { .. }) => {
             return Err(Failure::new(
                 Code::Failed,
-                format!("nothing was done: backup {id} is corrupt: {damage}"),
+                format!("nothing was done: backup {id} is corrupt: {corruption}"),
             )
             .hint("`sheaf backup verify` shows which backups are intact; name one with --id"));
         }
@@ -412,8 +412,8 @@ fn origin_text(cluster: &Cluster, manifest: &Manifest) -> String {
     }
 }
 
-fn not_restorable(damage: &Error) -> Failure {
-    Failure::new(Code::Failed, format!("nothing was done: this time needs a corrupt object: {damage}"))
+fn not_restorable(corruption: &Error) -> Failure {
+    Failure::new(Code::Failed, format!("nothing was done: this time needs a corrupt object: {corruption}"))
         .hint("`sheaf backup verify` shows the times that can be restored; name one with --at")
 }
 

@@ -212,13 +212,13 @@ fn of_data() -> Vec<Alert> {
         "sheaf_restore_open",
     ]
     .map(any);
-    let damaged = r#"max without (reason) (sheaf_store_unfit{reason="damaged"}) > 0 or increase(sheaf_peers_quarantined_total[1h]) > 0"#;
+    let corrupt = r#"max without (reason) (sheaf_store_unfit{reason="damaged"}) > 0 or increase(sheaf_peers_quarantined_total[1h]) > 0"#;
     let (few, diverged) = ("sheaf_store_regions_with_few_copies > 0", "sheaf_raft_logs_diverged_total > 0");
     let lagging = in_cluster("sheaf_backup_lag_seconds", &format!("> {}", BACKUP_LAG_MAX.as_secs()));
     let stuck = in_cluster("sheaf_txn_safe_point_lag_seconds", &format!("> {}", LAG_MAX.as_secs()));
     vec![
         Alert::of(FEW_COPIES, "SheafFewCopies", 10, "STORE has regions with too few replicas", few),
-        Alert::of(DAMAGED, "SheafDataDamaged", 0, "STORE has corrupt data", damaged),
+        Alert::of(DAMAGED, "SheafDataDamaged", 0, "STORE has corrupt data", corrupt),
         Alert::of(DAMAGED, "SheafCopiesDiffer", 10, "The replicas of a region differ", &disputed),
         Alert::of(
             DIVERGED,

@@ -323,7 +323,7 @@ fn of_unfit(vitals: &Vitals, reason: &str) -> Finding {
             unfit(Topic::Stores, "it has failed repeatedly", &format!("sheaf events --store {id}"))
         }
         Reason::Slow => unfit(Topic::Disk, "its disk is much slower than the others", "check its device"),
-        Reason::Damaged => {
+        Reason::Corrupt => {
             let what = format!("store {id} has corrupt data, and hands over the regions that it leads");
             Finding::new(kinds::DAMAGED, what, &format!("sheaf events --store {id}"))
         }

@@ -204,7 +204,7 @@ pub fn restore_keys(
             Some(read_page(&[&page.as_ref().ok()?.last()?.key[..], &[0]].concat()))
         })
     };
-    // This pass also finds damage before the first write.
+    // This pass also finds corruption before the first write.
     let (mut count, mut first, mut last) = (0, None, String::new());
     for page in pages() {
         for pair in page? {

@@ -66,7 +66,8 @@ struct ReplicaLine {
     state: String,
     is_live: bool,
     is_behind: bool,
-    is_damaged: bool,
+    #[serde(rename = "is_damaged")]
+    is_corrupt: bool,
     /// The number of entries that another replica has applied, and this one has not. Absent: not known.
     lag_entries: Option<u64>,
 }
@@ -114,7 +115,7 @@ pub(crate) async fn show(context: &Context, found: &ListedRegion, format: KeyFor
         [
             Cell::new(replica.store, format!("store {}", replica.store)),
             if line.leader == Some(replica.store) { "leader" } else { replica.role }.into(),
-            format!("{}{}", replica.state, if replica.is_damaged { ", with a corrupt replica" } else { "" })
+            format!("{}{}", replica.state, if replica.is_corrupt { ", with a corrupt replica" } else { "" })
                 .into(),
             replica.lag_entries.map(|lag| Cell::new(lag, units::counted(lag, "entry"))).into(),
         ]
@@ -261,7 +262,7 @@ impl ReplicaLine {
             state: store.map_or_else(|| "unknown".to_owned(), StoreLine::described_state),
             is_live: store.is_some_and(|store| store.state != "down"),
             is_behind: found.view.pending_peers.contains(&peer.id),
-            is_damaged: found.view.damaged_peers.contains(&peer.id),
+            is_corrupt: found.view.damaged_peers.contains(&peer.id),
             lag_entries: stats_of(status, peer.store_id)
                 .and_then(|vitals| Some(newest? - vitals.applied_index?)),
         }

@@ -223,9 +223,9 @@ impl KvLayers {
         // The engine may flush at any time, so it may do so now.
         self.flush();
         let Some(value) = self.applied.get(key).filter(|value| !value.is_empty()) else { return false };
-        let damaged = flip_bit(value, draw);
+        let corrupt = flip_bit(value, draw);
         for rows in [&mut self.applied, &mut self.durable] {
-            Arc::make_mut(rows).insert(Bytes::copy_from_slice(key), damaged.clone());
+            Arc::make_mut(rows).insert(Bytes::copy_from_slice(key), corrupt.clone());
         }
         true
     }

@@ -164,9 +164,9 @@ impl LogLayers {
         } else {
             entry.payload = flip_bit(&entry.payload, draw);
         }
-        let damaged = entry.clone();
+        let corrupt = entry.clone();
         if let Some(entry) = self.durable.find_entry(region, index) {
-            *entry = damaged;
+            *entry = corrupt;
         }
         true
     }

@@ -350,7 +350,7 @@ mod tests {
     }
 
     #[test]
-    fn a_store_of_another_format_is_refused_and_not_called_damaged() {
+    fn a_store_of_another_format_is_refused_and_not_called_corrupt() {
         let row = disk::StoreIdent { format_version: 2, cluster_id: 1, store_id: 1, incarnation: 1 }
             .encode_to_vec();
         let error = decode_ident(&row).unwrap_err();

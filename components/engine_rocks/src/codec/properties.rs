@@ -2,7 +2,7 @@
 
 use engine::{BornRegion, EndedPeer, LifecycleChange, LifecycleRecord, RaftState, StoreIdent};
 use proptest::{collection::vec, option, prelude::*, sample::select};
-use script::damaged;
+use script::corrupted;
 use types::{
     Chain, ClusterId, ConfigurationChange, Entry, EntryKind, Epoch, Incarnation, Index, KeyRange,
     LogPosition, PeerId, PeerIdentity, PeerRole, Region, RegionId, SplitTrace, StoreId, Term, WallTime,
@@ -143,11 +143,11 @@ proptest! {
 
     #[test]
     fn any_bytes_are_refused_or_a_row(
-        key in damaged(Just(entry_key(REGION, Index(3)).to_vec())),
-        entry in damaged(entry().prop_map(|it| value_of(&it))),
-        state in damaged(raft_state().prop_map(|it| encode_raft_state(&it))),
-        record in damaged(record().prop_map(|it| encode_record(&it))),
-        ident in damaged(ident().prop_map(|it| encode_ident(&it))),
+        key in corrupted(Just(entry_key(REGION, Index(3)).to_vec())),
+        entry in corrupted(entry().prop_map(|it| value_of(&it))),
+        state in corrupted(raft_state().prop_map(|it| encode_raft_state(&it))),
+        record in corrupted(record().prop_map(|it| encode_record(&it))),
+        ident in corrupted(ident().prop_map(|it| encode_ident(&it))),
     ) {
         if let Ok(decoded) = decode_entry(REGION, &key, &entry) {
             prop_assert_eq!(value_of(&decoded), entry);

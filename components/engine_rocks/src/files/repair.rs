@@ -3,18 +3,18 @@
 //!
 //! A loss of power leaves the last write unfinished in one of two forms. Either the file is cut short, or it has its
 //! new length but reads as zeros from some block on, because the file system has stored the length and not yet the
-//! blocks. RocksDB takes the second form for damage. It also takes damage for the first form: after a flipped bit in
+//! blocks. RocksDB takes the second form for corruption. It also takes corruption for the first form: after a flipped bit in
 //! the length of a record near the end, it silently drops all later records, acknowledged or not.
 //!
 //! This module cuts off an unfinished write. Only the last file may end with one, so none is ever found in an older
-//! file. Anything else is damage. These facts tell the two apart:
+//! file. Anything else is corruption. These facts tell the two apart:
 //! - No write to the log ends with a zero ([`END_MARK`]), so one that does is unfinished.
-//! - Old logs and the manifest lack that mark. There, a record that would be complete except for one bit is damaged.
+//! - Old logs and the manifest lack that mark. There, a record that would be complete except for one bit is corrupt.
 //! - No data follows an unfinished write.
 //!
 //! # Caveats
 //! If a loss of power removes a block in the middle of the last write, but not the blocks after it, the file counts as
-//! damaged: an acknowledged write can look the same.
+//! corrupt: an acknowledged write can look the same.
 
 use std::{
     ffi::OsStr,
@@ -99,7 +99,7 @@ fn repair(files: &[PathBuf], mut on_write: impl FnMut(&[u8])) -> Result<()> {
         let ends = match file.and_then(|file| records::find_ends(file, &mut on_write)) {
             Ok(ends) => ends,
             Err(Flaw::Unreadable(failure)) => return Err(error::of(DiskAction::Open, failure)),
-            Err(Flaw::Damaged(what, offset)) => return refuse(what, offset),
+            Err(Flaw::Corrupt(what, offset)) => return refuse(what, offset),
         };
         assert!(ends.whole_len <= ends.file_len, "a repair only shortens a file");
         if ends.whole_len == ends.file_len {

@@ -87,7 +87,7 @@ impl Database {
 }
 
 impl RocksKv {
-    /// Opens the KV in this folder, or creates it. Fails if the files are damaged.
+    /// Opens the KV in this folder, or creates it. Fails if the files are corrupt.
     pub fn open(path: &Path, options: &Options) -> Result<RocksKv> {
         let lock = FolderLock::take(path)?;
         // A salvage shares the other options, and leaves values in their tables.

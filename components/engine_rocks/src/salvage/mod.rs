@@ -1,4 +1,4 @@
-//! The removal of damaged files from a KV that is not in use.
+//! The removal of corrupt files from a KV that is not in use.
 //!
 //! A compaction that meets a bad block stops all writes for good, and no deletion keeps it from reading that block. A table
 //! cannot simply go either: the older values that it hides would return. So the readable keys that would change
@@ -47,7 +47,7 @@ pub struct Salvage {
     options: Options,
     /// The ranges of the suspected tables, disjoint.
     spans: Vec<Span>,
-    /// The unreadable parts of those, or of all keys if a blob file is damaged.
+    /// The unreadable parts of those, or of all keys if a blob file is corrupt.
     gaps: Vec<Span>,
     _lock: FolderLock,
 }
@@ -55,7 +55,7 @@ pub struct Salvage {
 impl Suspects {
     /// Adds the files of the KV in `path` that the text of an error calls unreadable.
     pub fn add(&mut self, path: &Path, error: &str) {
-        if !is_damage(error) {
+        if !is_corruption(error) {
             return;
         }
         let folder = format!("{}/", path.display());
@@ -94,7 +94,7 @@ impl Salvage {
     /// ascending `borders`, so readable pairs are lost only between two bad blocks without a border.
     pub fn find_gaps(&mut self, borders: &[Vec<u8>]) -> Result<&[Span]> {
         let tables = self.db.live_files();
-        // A scan may meet further damaged files.
+        // A scan may meet further corrupt files.
         let mut known = None;
         while known.replace(self.suspects.clone()).as_ref() != Some(&self.suspects) {
             self.spans = join(tables.iter().filter(|table| self.is_suspected(table)));
@@ -106,7 +106,7 @@ impl Salvage {
         Ok(&self.gaps)
     }
 
-    /// Deletes the gaps, and takes the damaged files out. Fails if the device has no room for their readable pairs.
+    /// Deletes the gaps, and takes the corrupt files out. Fails if the device has no room for their readable pairs.
     pub fn finish(mut self) -> Result<()> {
         let failed = |failure| error::of(DiskAction::Write, failure);
         let tables = self.db.live_files();
@@ -150,7 +150,7 @@ impl Salvage {
                 start.push(0);
                 rows.step_forward();
             }
-            let Some(damage) = damage_of(&rows)? else { break };
+            let Some(corruption) = corruption_of(&rows)? else { break };
             let border = borders.get(borders.partition_point(|border| *border <= start));
             let border = border.map_or(&end, |border| border.min(&end)).clone();
             let mut gap_end = border.clone();
@@ -161,9 +161,9 @@ impl Salvage {
                 gap_end = key.to_vec();
                 rows.step_back();
             }
-            damage_of(&rows)?;
+            corruption_of(&rows)?;
             drop(rows);
-            self.suspects.add(&self.path, &damage);
+            self.suspects.add(&self.path, &corruption);
             // The next attempt has to begin further on.
             let gap_end = if gap_end > start { gap_end } else { border };
             let gap_start = std::mem::replace(&mut start, gap_end.clone());
@@ -188,16 +188,16 @@ impl Salvage {
 }
 
 /// Returns whether the text of an error calls a file unreadable.
-fn is_damage(error: &str) -> bool {
+fn is_corruption(error: &str) -> bool {
     error.contains("Corruption: ") || error.contains("While pread")
 }
 
-/// Returns the text of the damage that has stopped an iterator. Fails at any other cause, which must cost no key.
-fn damage_of(rows: &Rows<'_>) -> Result<Option<String>> {
+/// Returns the text of the corruption that has stopped an iterator. Fails at any other cause, which must cost no key.
+fn corruption_of(rows: &Rows<'_>) -> Result<Option<String>> {
     let Err(failure) = rows.status() else { return Ok(None) };
     let error = error::of(DiskAction::Read, failure);
     let text = error.to_string();
-    if is_damage(&text) { Ok(Some(text)) } else { Err(error) }
+    if is_corruption(&text) { Ok(Some(text)) } else { Err(error) }
 }
 
 fn rows_of<'a>(db: &'a Db, start: &[u8], end: &[u8]) -> Rows<'a> {

@@ -1,4 +1,4 @@
-//! The writes that make damaged tables needless. A small table may span all keys, and RocksDB does not show its deletions. So the
+//! The writes that make corrupt tables needless. A small table may span all keys, and RocksDB does not show its deletions. So the
 //! KV is compared with a view of itself that lacks the tables, and only the difference is written.
 
 use std::{fs, io, mem, os::unix::fs::symlink, path::Path};
@@ -75,7 +75,7 @@ impl Salvage {
                     visit(Write::Delete(other))?;
                     others.step_forward();
                 }
-                // The tables may hide further damage, in whose place the view could have any key.
+                // The tables may hide further corruption, in whose place the view could have any key.
                 if others.status().is_err() || others.key().is_some_and(|other| other < next) {
                     visit(Write::DeleteRange(&from, next))?;
                     others.seek_for_next(next);

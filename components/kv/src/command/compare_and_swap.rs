@@ -53,7 +53,7 @@ mod tests {
     use crate::{command, testing::engine_with};
 
     #[test]
-    fn a_damaged_value_is_this_peers_fault_only() {
+    fn a_corrupt_value_is_this_peers_fault_only() {
         let engine = engine_with([(&b"uk"[..], &b"\xff"[..])]);
         let swap = CompareAndSwap { key: "k".into(), expected: None, replacement: None, ttl_seconds: 0 };
         let scope = Scope {

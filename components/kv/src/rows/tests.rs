@@ -105,7 +105,7 @@ fn expired_rows_spend_the_budget() {
 }
 
 #[test]
-fn a_damaged_value_ends_a_walk_over_live_rows_only() {
+fn a_corrupt_value_ends_a_walk_over_live_rows_only() {
     let engine = engine();
     put(&*engine, b"ub", b"");
     let error = rows(3, "b", "c").walk_live(at(0)).read(&*engine.snapshot(), usize::MAX).unwrap_err();

@@ -120,7 +120,7 @@ fn versioned(bytes: &[u8]) -> Result<&[u8], Malformed> {
 #[cfg(test)]
 mod tests {
     use proptest::{collection::vec, option, prelude::*};
-    use script::damaged;
+    use script::corrupted;
 
     use super::*;
 
@@ -177,9 +177,9 @@ mod tests {
 
         #[test]
         fn any_bytes_are_refused_or_a_row(
-            session in damaged(any_session().prop_map(|session| encoded(&session))),
-            answer in damaged(any_answer().prop_map(|answer| encode_answer(&answer))),
-            forgotten in damaged(any::<u64>().prop_map(|id| encode_forgotten(id).to_vec())),
+            session in corrupted(any_session().prop_map(|session| encoded(&session))),
+            answer in corrupted(any_answer().prop_map(|answer| encode_answer(&answer))),
+            forgotten in corrupted(any::<u64>().prop_map(|id| encode_forgotten(id).to_vec())),
         ) {
             if let Ok(session) = decode_session(&session) {
                 prop_assert_eq!(decode_session(&encoded(&session)), Ok(session));
@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn damage_is_noticed() {
+    fn corruption_is_noticed() {
         let whole = encoded(&session(&[7]));
         for length in 0..whole.len() {
             assert!(decode_session(&whole[..length]).is_err(), "{length} bytes");

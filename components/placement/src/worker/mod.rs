@@ -13,7 +13,7 @@ use store::{
     PlacementClient, PlacementMessage, SplitKeys, Store, StoreMessage, Transport,
 };
 use types::{
-    Balance, ClusterSettings, ClusterVersion, DamagedPeer, Digest, Instant, KeyMode, Region, RegionId,
+    Balance, ClusterSettings, ClusterVersion, CorruptPeer, Digest, Instant, KeyMode, Region, RegionId,
     StoreId, StoreLoad, StoreRecord, Term,
     txn::{KeyWait, WaitVerdict},
 };
@@ -490,8 +490,8 @@ impl Locals for Here {
         requests.collect()
     }
 
-    fn damaged_peers(&self) -> Vec<DamagedPeer> {
-        self.0.damaged_peers()
+    fn corrupt_peers(&self) -> Vec<CorruptPeer> {
+        self.0.corrupt_peers()
     }
 
     fn arrivals(&self) -> Vec<Arrival> {

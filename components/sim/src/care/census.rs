@@ -4,7 +4,7 @@ use std::{cmp::Reverse, collections::BTreeMap, sync::Arc};
 
 use types::{Index, PeerId, PeerIdentity, Region, RegionId};
 
-use super::damage::{Truth, truth_of_rows};
+use super::corruption::{Truth, truth_of_rows};
 use crate::world::{HostId, World};
 
 /// The replicas with data, by machine.
@@ -109,11 +109,11 @@ pub(super) fn share_keys(one: &Region, other: &Region) -> bool {
 fn replicas_on(world: &World, host: HostId) -> Option<Vec<Replica>> {
     let store = world.store(host)?;
     let logs = BTreeMap::from_iter(world.engines(host)?.0.raft_states_with_ends().ok()?);
-    let reported = store.damaged_peers();
+    let reported = store.corrupt_peers();
     let replicas = store.regions().into_iter().filter_map(|status| {
         let (region, log) = (status.region?, logs.get(&status.id));
         let logged = log.and_then(|log| log.configurations.last());
-        let may_be_corrupt = world.has_had_any_damage() && region.id != RegionId::PLACEMENT;
+        let may_be_corrupt = world.has_had_any_corruption() && region.id != RegionId::PLACEMENT;
         Some(Replica {
             host,
             peer_id: status.peer.id,

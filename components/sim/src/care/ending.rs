@@ -14,10 +14,10 @@ use crate::{
     world::{AnswerBody, CallBody, HostId},
 };
 
-/// The time in which all damage is found and repaired, and in which operations end.
+/// The time in which all corruption is found and repaired, and in which operations end.
 const WAIT_MAX: Duration = Duration::from_secs(150);
 
-/// The time without damage, or without an operation, that counts as their end. The scheduler looks more often.
+/// The time without corruption, or without an operation, that counts as their end. The scheduler looks more often.
 const QUIET: Duration = Duration::from_secs(2);
 
 const STEP: Duration = Duration::from_millis(250);
@@ -46,7 +46,7 @@ pub(crate) fn heal(scene: &mut Scene) -> Result<(), Violation> {
     for store_id in scene.world.stores() {
         order(scene, &SetStoreState { store_id, state: StoreState::Up, author: String::new() }.into())?;
     }
-    let scrub_every = scene.world.has_had_any_damage().then_some(SCRUB_EVERY_MIN);
+    let scrub_every = scene.world.has_had_any_corruption().then_some(SCRUB_EVERY_MIN);
     order(scene, &ChangeSettings { voter_count: Some(3), scrub_every, ..ChangeSettings::default() }.into())?;
     await_quiet(scene, |scene| scene.care.unhealed(&scene.world))?;
     // Comparisons of many regions would leave the placement group no moment in which its peers are equal.

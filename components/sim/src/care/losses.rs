@@ -1,6 +1,6 @@
 //! The check that no region loses its last correct replica without a legitimate cause.
 //!
-//! Injected damage always spares one voter, so each loss takes a step of the cluster. That step must be a [`Cause`], and the
+//! Injected corruption always spares one voter, so each loss takes a step of the cluster. That step must be a [`Cause`], and the
 //! cluster must have had reason to trust a replica that it kept: the region was in no dispute, and that replica's store had not
 //! reported it. The exception is [`Cause::LagWithoutSpace`].
 
@@ -10,31 +10,31 @@ use types::{KeyRange, PeerId, PeerIdentity, PeerRole, Region, RegionId};
 
 use super::{
     census::{Census, Replica, share_keys},
-    damage::Truth,
+    corruption::Truth,
 };
 use crate::{
     checks::{self, Violation},
     world::{HostId, Moment, World},
 };
 
-/// The time after a store's report of damage in which a step that began before it may still end.
+/// The time after a store's report of corruption in which a step that began before it may still end.
 const KNOWN_AFTER: Duration = Duration::from_secs(2);
 
 /// The time after a fault for which placement may still take a replica for silent or behind.
 const FAULT_REMEMBERED_FOR: Duration = Duration::from_secs(3);
 
-/// A step that may take the last correct replica while the damage of the others is unknown.
+/// A step that may take the last correct replica while the corruption of the others is unknown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Cause {
     /// Two regions have merged whose correct replicas were on different stores.
     Merge,
-    /// A change of peers has removed it, and the damage came after that change began with its comparison.
-    DamageDuringMove,
+    /// A change of peers has removed it, and the corruption came after that change began with its comparison.
+    CorruptionDuringMove,
     /// A change of peers has removed it without a full comparison, because a store of the region was faulty.
     MoveBesideFault,
     /// It has fallen behind a truncated log, so only the snapshot of a corrupt replica can bring it up to date.
     Lag,
-    /// The same with known damage. Peers then keep their logs, but not at the price of a full disk.
+    /// The same with known corruption. Peers then keep their logs, but not at the price of a full disk.
     LagWithoutSpace,
 }
 
@@ -135,8 +135,8 @@ impl Losses {
             let began = self.idle_at.get(&region.id).copied().unwrap_or_default();
             let had_fault =
                 self.faulty_at.get(&region.id).is_some_and(|at| *at + FAULT_REMEMBERED_FOR >= began);
-            return (world.damaged_at >= began)
-                .then_some(Cause::DamageDuringMove)
+            return (world.corrupted_at >= began)
+                .then_some(Cause::CorruptionDuringMove)
                 .or_else(|| had_fault.then_some(Cause::MoveBesideFault));
         }
         // Only a snapshot carries a wrong value to another store.
@@ -176,7 +176,7 @@ impl Losses {
     }
 }
 
-/// Returns the voters whose stores have a region's keys without damage, and can catch up from the log.
+/// Returns the voters whose stores have a region's keys without corruption, and can catch up from the log.
 pub(super) fn correct_voters(world: &World, census: &Census, region: &Region) -> Vec<PeerIdentity> {
     let is_correct = |peer: &&PeerIdentity| {
         let holders = census.holders(world, region, peer);

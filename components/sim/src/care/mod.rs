@@ -6,7 +6,7 @@
 //!   no correct replica, it takes the unreadable values back, so that the run can go on with all checks.
 
 pub(crate) mod census;
-pub(crate) mod damage;
+pub(crate) mod corruption;
 pub(crate) mod ending;
 mod losses;
 mod overlaps;
@@ -22,7 +22,7 @@ use store::Reason;
 use types::{ClusterVersion, Epoch, KeyRange, PeerIdentity, PeerRole, Region, RegionId, RegionRoute};
 
 use self::{
-    damage::{Truth, truth},
+    corruption::{Truth, truth},
     losses::Losses,
 };
 pub use self::{
@@ -39,7 +39,7 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(500);
 /// The answers in a row that show a dispute, after which no change from before it is under way.
 const DISPUTE_KNOWN_AFTER: u32 = 4;
 
-/// The looks between two attempts to take damage back. The restarted stores need time to recover.
+/// The looks between two attempts to take corruption back. The restarted stores need time to recover.
 const UNDO_LOOKS: usize = 40;
 
 #[derive(Default)]
@@ -67,7 +67,7 @@ impl Care {
         let (regions, mut overlaps) = (newest_regions(world), std::mem::take(&mut self.overlaps));
         let mut seen = BTreeMap::new();
         for region in &regions {
-            let peers = region.peers.iter().filter(|_| world.has_had_any_damage());
+            let peers = region.peers.iter().filter(|_| world.has_had_any_corruption());
             let truths: Vec<_> = peers.map(|peer| truth(world, region, peer)).collect();
             self.check_last_replica(region)?;
             overlaps.count(|activity| self.is_active(activity, world, region, &truths, has_backup));
@@ -80,10 +80,10 @@ impl Care {
             self.disputes.get(&id).is_some_and(|(_, count)| *count >= DISPUTE_KNOWN_AFTER)
         })?;
         if self.is_healing && self.look_count.is_multiple_of(UNDO_LOOKS) {
-            self.losses.lost_regions().for_each(|region| damage::undo(world, region));
+            self.losses.lost_regions().for_each(|region| corruption::undo(world, region));
         }
         if !self.is_healing && !regions.is_empty() {
-            damage::write_idle_key(world, &regions[self.look_count % regions.len()]);
+            corruption::write_idle_key(world, &regions[self.look_count % regions.len()]);
             world.take_images();
         }
         // Stores retry the calls that placement cannot answer, which would count as their own traffic.
@@ -126,21 +126,21 @@ impl Care {
         }
     }
 
-    /// Returns the damage that is left.
+    /// Returns the corruption that is left.
     pub(crate) fn unhealed(&self, world: &World) -> Option<String> {
-        let is_damaged =
-            |host: &HostId| world.store(*host).is_none_or(|store| !store.damaged_peers().is_empty());
+        let is_corrupt =
+            |host: &HostId| world.store(*host).is_none_or(|store| !store.corrupt_peers().is_empty());
         let is_flawed =
             |truths: &[Option<Truth>]| truths.iter().any(|it| *it != truths[0] || *it > Some(Truth::Wrong));
         let flawed = self.regions.values().find(|(region, truths)| {
             is_flawed(truths)
-                || !damage::are_equally_wrong(world, region)
+                || !corruption::are_equally_wrong(world, region)
                 || self.disputes.contains_key(&region.id)
         });
         let flawed = flawed
             .map(|it| format!("{it:?}, disputes {:?}, operations {:?}", self.disputes, self.operations));
         flawed.or_else(|| {
-            world.hosts().find(is_damaged).map(|host| format!("host {} is down or damaged", host.0))
+            world.hosts().find(is_corrupt).map(|host| format!("host {} is down or damaged", host.0))
         })
     }
 
@@ -188,7 +188,7 @@ impl Care {
         let running = self.operations.iter().flatten().map(|status| &status.operation);
         let mut goals = running.filter(|it| it.region_id == region.id).map(|it| &it.goal);
         match activity {
-            Activity::Damage => truths.iter().any(|truth| *truth > Some(Truth::Right)),
+            Activity::Corruption => truths.iter().any(|truth| *truth > Some(Truth::Right)),
             Activity::Dispute => self.disputes.contains_key(&region.id),
             Activity::Full => stores.any(|store| store.condition().unfitness.has(Reason::DiskFull)),
             Activity::Down => hosts.any(|host| world.stays_down(host)),
@@ -224,7 +224,7 @@ fn remove_wrong_replica(
     let rank = |peer: &&PeerIdentity| {
         (
             pending_peers.contains(&peer.id),
-            soundness.damaged_peers.contains(&peer.id),
+            soundness.corrupt_peers.contains(&peer.id),
             truth(world, region, peer).unwrap_or(Truth::Quarantined),
             Some(**peer) != *leader,
         )

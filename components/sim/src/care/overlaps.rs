@@ -5,8 +5,8 @@ use std::{collections::BTreeMap, fmt};
 /// A feature or a lasting fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Activity {
-    /// A replica has a damaged value, or is in quarantine.
-    Damage,
+    /// A replica has a corrupt value, or is in quarantine.
+    Corruption,
     Dispute,
     /// The disk of a replica is full.
     Full,
@@ -30,7 +30,7 @@ pub struct Overlaps(BTreeMap<(Activity, Activity), u64>);
 
 const ALL: [Activity; 11] = {
     use Activity::*;
-    [Damage, Dispute, Full, Down, Image, Replicas, Split, Merge, Backup, Txn, Upgrade]
+    [Corruption, Dispute, Full, Down, Image, Replicas, Split, Merge, Backup, Txn, Upgrade]
 };
 
 /// No disputed region merges, and an upgrade waits while a store runs on an image.

@@ -229,8 +229,8 @@ impl Operator {
             .filter(|_| is_pending)
             .map(|request| VerifyRegion { since: found.since, ..request });
         self.verification_count += u64::from(found.verdict == Verdict::Sound);
-        let is_alarm = [Verdict::Damaged, Verdict::Disputed].contains(&found.verdict);
-        match is_alarm && !world.has_had_any_damage() {
+        let is_alarm = [Verdict::Corrupt, Verdict::Disputed].contains(&found.verdict);
+        match is_alarm && !world.has_had_any_corruption() {
             true => Err(Violation::Misinformed(found.text.clone())),
             false => Ok(()),
         }

@@ -8,7 +8,7 @@ use types::{RegionId, StoreState};
 
 use super::probes::small_bytes_max;
 use crate::{
-    care::damage,
+    care::corruption,
     scene::Scene,
     world::{
         HostId, Rng, World,
@@ -139,7 +139,7 @@ impl Victims {
             }
             Fault::Far => own_links.for_each(|(from, to)| world.network().slow_down(from, to, FAR_DELAY)),
             Fault::ClockOff => world.clock(host).jump_wall(CLOCK_OFFSET_MS),
-            Fault::Quarantine => damage::cause_quarantine(world, self.region_id, host),
+            Fault::Quarantine => corruption::cause_quarantine(world, self.region_id, host),
         }
     }
 

@@ -13,7 +13,7 @@ use types::{Query, Region, RegionId};
 
 use super::Figures;
 use crate::{
-    care::damage::failing_swap,
+    care::corruption::failing_swap,
     checks::{self, Violation},
     world::{AnswerBody, Answered, CallBody, CallId, HostId, Moment, World, network::Site},
 };

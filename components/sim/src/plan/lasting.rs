@@ -10,7 +10,7 @@ use types::StoreState;
 
 use super::{Kind, Mend, Plan};
 use crate::{
-    care::damage::{Truth, inflict},
+    care::corruption::{Truth, inflict},
     operator::Operator,
     world::World,
 };
@@ -18,7 +18,7 @@ use crate::{
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Lasting {
     /// Values change on one or two disks.
-    Damage(Truth),
+    Corruption(Truth),
     /// A disk has room for little more than its data.
     SmallDisk,
     /// A store stays down for longer than placement waits.
@@ -32,8 +32,8 @@ pub(super) enum Lasting {
 }
 
 const KINDS: [(Lasting, u64); 7] = [
-    (Lasting::Damage(Truth::Unreadable), 30),
-    (Lasting::Damage(Truth::Wrong), 25),
+    (Lasting::Corruption(Truth::Unreadable), 30),
+    (Lasting::Corruption(Truth::Wrong), 25),
     (Lasting::SmallDisk, 12),
     (Lasting::StayDown, 12),
     (Lasting::Image, 20),
@@ -57,14 +57,14 @@ impl Plan {
 
     /// Makes wrong values frequent, so that an upgrade meets a dispute too.
     pub(crate) fn favour_disputes(&mut self) {
-        self.weights.push((Kind::Lasting(Lasting::Damage(Truth::Wrong)), 70));
+        self.weights.push((Kind::Lasting(Lasting::Corruption(Truth::Wrong)), 70));
     }
 
     pub(super) fn inject_lasting(&mut self, world: &mut World, operator: &mut Operator, kind: Lasting) {
         let (host, mut change) = (self.any(world), ChangeSettings::default());
         self.has_lasting_effects = true;
         match kind {
-            Lasting::Damage(truth) => {
+            Lasting::Corruption(truth) => {
                 let region_id = self.client_region(world);
                 inflict(world, &mut self.rng, region_id, truth);
                 operator.verify(world, region_id);
@@ -86,9 +86,9 @@ impl Plan {
             Lasting::Image => world.use_image(host),
             Lasting::Replicas => {
                 // The only replica of a region cannot be repaired.
-                let has_damage =
-                    self.weights.iter().any(|it| matches!(it, (Kind::Lasting(Lasting::Damage(_)), 1..)));
-                change.voter_count = Some(self.rng.pick(&[1, 3, 5][usize::from(has_damage)..]));
+                let has_corruption =
+                    self.weights.iter().any(|it| matches!(it, (Kind::Lasting(Lasting::Corruption(_)), 1..)));
+                change.voter_count = Some(self.rng.pick(&[1, 3, 5][usize::from(has_corruption)..]));
             }
             Lasting::Drain => {
                 let Some(store_id) = world.store(host).map(|store| store.ident().store_id) else { return };

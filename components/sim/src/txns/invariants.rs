@@ -219,7 +219,7 @@ impl Answers {
     }
 }
 
-/// Returns `None` if a row cannot be read: damage has checks of its own.
+/// Returns `None` if a row cannot be read: corruption has checks of its own.
 fn read_rows(snapshot: &dyn KvSnapshot, range: &KeyRange) -> Option<BTreeMap<Bytes, KeyRows>> {
     let mut keys = BTreeMap::<Bytes, KeyRows>::new();
     for kind in TxnRow::ALL {

@@ -84,7 +84,7 @@ impl World {
         self.mend_all();
     }
 
-    /// Ends the faults of the network and the disks, but no damage. No store starts with an old binary any more.
+    /// Ends the faults of the network and the disks, but no corruption. No store starts with an old binary any more.
     pub fn mend_all(&mut self) {
         self.network.calm();
         for host in &mut self.hosts {
@@ -306,7 +306,7 @@ impl World {
     }
 
     /// Overwrites a client's value on a disk with this row, if the disk has the key. Returns whether it has.
-    pub fn damage(&mut self, id: HostId, key: &[u8], row: &[u8]) -> bool {
+    pub fn corrupt(&mut self, id: HostId, key: &[u8], row: &[u8]) -> bool {
         let key = kv::keys::user_key(key);
         let Some(kv) = self.idle_data(id) else { return false };
         let mut batch = engine::KvBatch::new();
@@ -315,7 +315,7 @@ impl World {
             && kv.write(&batch).and_then(|()| kv.flush()).is_ok();
         self.note(format_args!("host {}: a value is damaged: {is_done}", id.0));
         if is_done {
-            (self.hosts[id.0].has_had_damage, self.damaged_at) = (true, self.now);
+            (self.hosts[id.0].has_had_corruption, self.corrupted_at) = (true, self.now);
         }
         is_done
     }
@@ -337,12 +337,12 @@ impl World {
     }
 
     #[must_use]
-    pub fn has_had_damage(&self, id: HostId) -> bool {
-        self.hosts[id.0].has_had_damage
+    pub fn has_had_corruption(&self, id: HostId) -> bool {
+        self.hosts[id.0].has_had_corruption
     }
 
-    pub(crate) fn has_had_any_damage(&self) -> bool {
-        self.hosts.iter().any(|host| host.has_had_damage)
+    pub(crate) fn has_had_any_corruption(&self) -> bool {
+        self.hosts.iter().any(|host| host.has_had_corruption)
     }
 
     /// Adds up the refusals of the ledger of a store that is about to end.

@@ -55,8 +55,8 @@ pub(crate) struct Host {
     pub(crate) is_disk_failing: bool,
     /// True if the disk has no space at all. Then a store does not start, and one that writes stops.
     pub(crate) is_disk_full: bool,
-    /// True if a value on the disk was ever damaged.
-    pub(crate) has_had_damage: bool,
+    /// True if a value on the disk was ever corrupt.
+    pub(crate) has_had_corruption: bool,
     /// The ranges of the replicas that were ever corrupt here.
     pub(crate) corrupt_ranges: Vec<KeyRange>,
     /// The size of a disk that the data can fill.
@@ -121,7 +121,7 @@ impl Host {
             address_of: None,
             is_disk_failing: false,
             is_disk_full: false,
-            has_had_damage: false,
+            has_had_corruption: false,
             corrupt_ranges: Vec::new(),
             capacity_bytes: None,
             image: Image::None,

@@ -111,8 +111,8 @@ pub struct World {
     pub(crate) misstep: Option<String>,
     /// True if a disk has had a value that is wrong and readable. Snapshots may have copied it.
     pub(crate) has_had_wrong_value: bool,
-    /// The last time at which a value was damaged.
-    pub(crate) damaged_at: Moment,
+    /// The last time at which a value was corrupt.
+    pub(crate) corrupted_at: Moment,
     pub(crate) truth: Arc<parking_lot::Mutex<truth::Truth>>,
 }
 
@@ -166,7 +166,7 @@ impl World {
             proposed: BTreeSet::new(),
             misstep: None,
             has_had_wrong_value: false,
-            damaged_at: Moment::ZERO,
+            corrupted_at: Moment::ZERO,
             truth: Arc::default(),
         }
     }

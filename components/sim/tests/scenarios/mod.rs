@@ -3,7 +3,7 @@
 
 mod backups;
 mod clocks;
-mod damage;
+mod corruption;
 mod feeds;
 mod half_broken;
 mod links;

@@ -27,10 +27,10 @@ use super::{
     timetable::Upcoming,
 };
 use crate::{
-    damage,
     directory::RegionDirectory,
     disk::codec::{self, ApplyState, RegionRow, digest_of},
     error::{Error, Result, from_kv},
+    error_handler,
     mail::{CommittedEntries, InFlight, ReachedCommand},
     request::read::ConfirmedRead,
     size::{Expiring, SizeEstimate},
@@ -71,7 +71,7 @@ struct Waiting {
 /// A failure after which an applier cannot go on.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ApplyError {
-    /// Stored or logged data is damaged.
+    /// Stored or logged data is corrupt.
     #[error("{0}")]
     Corrupt(String),
     /// The state machine failed for a reason that is no answer to a client.
@@ -83,11 +83,11 @@ pub(crate) enum ApplyError {
 }
 
 impl ApplyError {
-    pub(super) fn is_damage(&self) -> bool {
+    pub(super) fn is_corruption(&self) -> bool {
         match self {
             ApplyError::Corrupt(_) => true,
-            ApplyError::Kv(error) => damage::is_kv_damage(error),
-            ApplyError::Engine(error) => damage::is_damage(error),
+            ApplyError::Kv(error) => error_handler::is_kv_corruption(error),
+            ApplyError::Engine(error) => error_handler::is_corruption(error),
         }
     }
 }

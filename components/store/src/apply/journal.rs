@@ -131,7 +131,7 @@ impl ApplyWorker {
         for (region_id, trim) in trims {
             let Some(applier) = self.regions.get_mut(&region_id) else { continue };
             if let Err(error) = applier.trim(&trim, &*self.parts.kv, &mut self.round) {
-                self.parts.damage.note(region_id, &error.into());
+                self.parts.error_handler.note(region_id, &error.into());
             }
         }
         self.commit();

@@ -31,10 +31,10 @@ pub(crate) use self::{
 use self::{effects::Effects, lock_waits::Waits};
 use crate::{
     background::Background,
-    damage::{Cause, Damage},
     directory::RegionDirectory,
     disk::version::ActiveVersion,
     error::Error,
+    error_handler::{Cause, ErrorHandler},
     health::state::own::OwnHealth,
     isolate::Isolator,
     journal::{Journals, Waiter},
@@ -55,7 +55,7 @@ parts! {
     background: Background,
     clock: dyn Clock,
     split_limit: SplitLimit,
-    damage: Damage,
+    error_handler: ErrorHandler,
     directory: RegionDirectory,
     health: OwnHealth,
     journals: Journals,
@@ -203,7 +203,7 @@ impl ApplyWorker {
                 Err(error) => {
                     // Also if the store ends: the round may go on until then, with further entries of this region.
                     applier.is_halted = true;
-                    if !(error.is_damage() && self.isolator.isolate(region_id, "apply entries", &error)) {
+                    if !(error.is_corruption() && self.isolator.isolate(region_id, "apply entries", &error)) {
                         self.fail(region_id, "apply entries", &error);
                     }
                     return;
@@ -230,10 +230,10 @@ impl ApplyWorker {
     fn fail(&self, region_id: RegionId, doing: &str, error: &ApplyError) {
         match error {
             ApplyError::Engine(error) | ApplyError::Kv(kv::Error::Engine(error)) => {
-                self.parts.damage.fail_peer(region_id, doing, error);
+                self.parts.error_handler.fail_peer(region_id, doing, error);
             }
             ApplyError::Corrupt(_) | ApplyError::Kv(_) => {
-                self.parts.damage.report(region_id, Cause::Peer { doing, error });
+                self.parts.error_handler.report(region_id, Cause::Peer { doing, error });
             }
         }
     }
@@ -251,7 +251,7 @@ impl ApplyWorker {
         if !self.round.batch().is_empty() {
             let began = self.parts.clock.monotonic();
             let result = self.parts.kv.write(self.round.batch());
-            if self.parts.damage.or_fatal("write the data", result).is_none() {
+            if self.parts.error_handler.or_fatal("write the data", result).is_none() {
                 return;
             }
             self.effects.count(self.parts.clock.monotonic().since(began));

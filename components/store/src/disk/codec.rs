@@ -46,14 +46,14 @@ pub(crate) struct ApplyState {
 
 impl RegionRow {
     /// Reads the row with `get`, which looks up a key in an engine, in a snapshot of one or behind the writes of a
-    /// round. `None`: the region has no data here. Damage is an error, for a damaged row must not pass for a missing
+    /// round. `None`: the region has no data here. Corruption is an error, for a corrupt row must not pass for a missing
     /// one.
     pub(crate) fn read(
         region_id: RegionId,
         get: impl FnOnce(&[u8]) -> engine::Result<Option<Bytes>>,
     ) -> engine::Result<Option<RegionRow>> {
         let row = get(&keys::region_state_key(region_id))?;
-        row.map(|row| decode_region(&row).map_err(|error| damaged(region_id, "region", &error))).transpose()
+        row.map(|row| decode_region(&row).map_err(|error| corrupt(region_id, "region", &error))).transpose()
     }
 }
 
@@ -64,7 +64,7 @@ impl ApplyState {
         get: impl FnOnce(&[u8]) -> engine::Result<Option<Bytes>>,
     ) -> engine::Result<Option<ApplyState>> {
         let row = get(&keys::apply_state_key(region_id))?;
-        row.map(|row| decode_apply_state(&row).map_err(|error| damaged(region_id, "apply state", &error)))
+        row.map(|row| decode_apply_state(&row).map_err(|error| corrupt(region_id, "apply state", &error)))
             .transpose()
     }
 }
@@ -96,7 +96,7 @@ impl JournalState {
             })
         };
         let row = get(&keys::journal_state_key(region_id))?;
-        row.map(decode).transpose().map_err(|error| damaged(region_id, "journal", &text(error)))
+        row.map(decode).transpose().map_err(|error| corrupt(region_id, "journal", &text(error)))
     }
 
     pub(crate) fn write(&self, region_id: RegionId, batch: &mut KvBatch) {
@@ -203,14 +203,14 @@ fn decode_merge_part(region_id: RegionId, row: &[u8]) -> engine::Result<MergePar
             },
         })
     };
-    decode().map_err(|error| damaged(region_id, "merge", &error))
+    decode().map_err(|error| corrupt(region_id, "merge", &error))
 }
 
 fn text(error: impl std::fmt::Display) -> String {
     error.to_string()
 }
 
-pub(crate) fn damaged(region_id: RegionId, row: &str, error: &str) -> engine::Error {
+pub(crate) fn corrupt(region_id: RegionId, row: &str, error: &str) -> engine::Error {
     let message = format!("the {row} row cannot be read: {error}");
     engine::Error::Corruption { action: DiskAction::Read, region: Some(region_id), message }
 }

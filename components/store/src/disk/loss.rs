@@ -1,4 +1,4 @@
-//! The loss of keys with a damaged file, before the store opens. The peers that have some of them start in quarantine.
+//! The loss of keys with a corrupt file, before the store opens. The peers that have some of them start in quarantine.
 
 use bytes::Bytes;
 use engine::{LogBatch, LogEngine};

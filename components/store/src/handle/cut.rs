@@ -132,7 +132,7 @@ impl Store {
     }
 
     fn failed_read(&self, region_id: RegionId, error: &kv::Error) -> Error {
-        self.inner.damage.note(region_id, error);
+        self.inner.error_handler.note(region_id, error);
         Error::Refused(format!("region {region_id} cannot be read: {error}"))
     }
 

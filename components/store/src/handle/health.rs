@@ -1,6 +1,6 @@
-//! The damaged peers of this store, and the stores that are lost for good.
+//! The corrupt peers of this store, and the stores that are lost for good.
 
-use types::{DamagedPeer, StoreId};
+use types::{CorruptPeer, StoreId};
 
 use crate::{
     error::{Error, Result},
@@ -8,16 +8,16 @@ use crate::{
 };
 
 impl Store {
-    /// Returns the errors that have shown damage in this run. They may name files.
+    /// Returns the errors that have shown corruption in this run. They may name files.
     #[must_use]
-    pub fn damage_errors(&self) -> Vec<String> {
-        self.inner.damage.errors()
+    pub fn corruption_errors(&self) -> Vec<String> {
+        self.inner.error_handler.errors()
     }
 
     #[must_use]
-    pub fn damaged_peers(&self) -> Vec<DamagedPeer> {
+    pub fn corrupt_peers(&self) -> Vec<CorruptPeer> {
         let peer_of = |region_id| self.inner.views.find(region_id).map(|view| view.read(|view| view.peer.id));
-        self.inner.damage.peers(peer_of)
+        self.inner.error_handler.peers(peer_of)
     }
 
     /// Notes that placement has answered a report. A store forgets a dispute only while that happens.

@@ -184,7 +184,8 @@ impl Store {
             return refused.increment(messages.len() as u64);
         }
         let router = &self.inner.router;
-        let part = self.inner.witnesses.hear(now, from, &messages, &*self.inner.log, &self.inner.damage);
+        let part =
+            self.inner.witnesses.hear(now, from, &messages, &*self.inner.log, &self.inner.error_handler);
         let is_for_peer = |message: &mut StoreMessage| {
             message.sender() == Some(from)
                 && part.allows(message)
@@ -431,7 +432,7 @@ impl Store {
     /// started.
     #[must_use]
     pub fn diverged_region_count(&self) -> u64 {
-        self.inner.damage.diverged_region_count()
+        self.inner.error_handler.diverged_region_count()
     }
 
     /// Returns whether a peer has heard of its removal since the last call, but from too few stores to believe it.

@@ -23,7 +23,7 @@ use types::{
 
 use crate::{
     background::{self, Background, Priority},
-    damage::Damage,
+    error_handler::ErrorHandler,
     health::state::own::OwnHealth,
     ledger::Ledger,
     limits::{ARCHIVE_AFTER, COLLECT_LOOK_INTERVAL, COUNT_SLICE_BYTES},
@@ -39,7 +39,7 @@ use crate::{
 
 parts! {
     background: Background,
-    damage: Damage,
+    error_handler: ErrorHandler,
     health: OwnHealth,
     kv: dyn KvEngine,
     ledger: Ledger,
@@ -248,7 +248,7 @@ impl Collector {
                 Job::Archive(deletions) if deletions.is_done() => {}
                 Job::Collect(..) | Job::Archive(_) => self.running = Some(running),
             },
-            Err(error) => _ = parts.damage.note(region_id, &error),
+            Err(error) => _ = parts.error_handler.note(region_id, &error),
         }
     }
 }

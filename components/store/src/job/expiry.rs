@@ -29,9 +29,9 @@ use types::{Epoch, Instant, KeyRange, RegionId, Request};
 
 use crate::{
     background::{Background, Job, Priority},
-    damage::Damage,
     disk::reclaim::Reclaiming,
     error::{Error, Result},
+    error_handler::ErrorHandler,
     health::state::own::OwnHealth,
     ledger::Ledger,
     limits::COUNT_SLICE_BYTES,
@@ -44,7 +44,7 @@ use crate::{
 
 parts! {
     background: Background,
-    damage: Damage,
+    error_handler: ErrorHandler,
     health: OwnHealth,
     kv: dyn KvEngine,
     ledger: Ledger,
@@ -178,7 +178,7 @@ impl Remover {
             .search
             .advance(&*parts.kv.snapshot(), &mut Budget::new(COUNT_SLICE_BYTES))
             .map_err(|error| {
-                parts.damage.note(region_id, &error);
+                parts.error_handler.note(region_id, &error);
                 Error::Refused(format!("region {region_id} cannot be read: {error}"))
             })?;
         let Some(removal) = found else { return Ok(()) };

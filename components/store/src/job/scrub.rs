@@ -11,7 +11,7 @@ use types::{Digest, Instant};
 
 use crate::{
     background::{Background, Job, Priority},
-    damage::Damage,
+    error_handler::ErrorHandler,
     limits::{COUNT_SLICE_BYTES, DIGESTS_WAITING_MAX, SCRUB_SLICE_TIME_MAX},
     mail::Hashing,
     ports::PlacementClient,
@@ -21,7 +21,7 @@ use crate::{
 
 parts! {
     background: Background,
-    damage: Damage,
+    error_handler: ErrorHandler,
     placement: dyn PlacementClient,
     views: Views,
 }
@@ -98,7 +98,7 @@ impl Scrubber {
                 );
                 self.parts.placement.report_digest(Digest { hash: hasher.digest(), ..*digest });
             }
-            Err(error) if self.parts.damage.note(digest.region_id, &error) => {}
+            Err(error) if self.parts.error_handler.note(digest.region_id, &error) => {}
             Err(error) => {
                 tracing::error!(region = digest.region_id.0, %error, "the files of a replica cannot be checked")
             }

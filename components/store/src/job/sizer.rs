@@ -16,9 +16,9 @@ use types::{Instant, LogPosition, Region, RegionId, SplitTrace};
 
 use crate::{
     background::{Background, Job, Priority},
-    damage::Damage,
     disk::codec::{ApplyState, RegionRow},
     error::{Error, Result},
+    error_handler::ErrorHandler,
     health::state::own::OwnHealth,
     limits::{COUNT_EXCESS_BYTES, COUNT_PARTS_MAX, COUNT_RETRY_AFTER, COUNT_SLICE_BYTES, COUNTS_ASKED_MAX},
     mail::{ApplyMail, Measured, SizeMail},
@@ -37,7 +37,7 @@ use crate::{
 parts! {
     background: Background,
     clock: dyn Clock,
-    damage: Damage,
+    error_handler: ErrorHandler,
     health: OwnHealth,
     kv: dyn KvEngine,
     router: Router,
@@ -184,9 +184,9 @@ impl Sizer {
         }
     }
 
-    /// Ends a count that has found damaged data. A client that reads these keys gets an error as well.
+    /// Ends a count that has found corrupt data. A client that reads these keys gets an error as well.
     fn fail(&self, region_id: RegionId, purpose: Purpose, error: kv::Error) {
-        if !self.parts.damage.note(region_id, &error) {
+        if !self.parts.error_handler.note(region_id, &error) {
             tracing::warn!(region = region_id.0, %error, "cannot count the region");
         }
         let error = Error::Refused(format!("region {region_id} cannot be read: {error}"));

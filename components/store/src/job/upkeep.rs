@@ -13,12 +13,12 @@ use crate::{
     background::Background,
     config::Config,
     cut::BackupSnapshots,
-    damage::Damage,
     disk::{
         reclaim::{DiskState, Reclaiming},
         space::{Space, margin},
         version::ActiveVersion,
     },
+    error_handler::ErrorHandler,
     journal::Journals,
     ledger::{Account, Ledger},
     limits::{
@@ -36,7 +36,7 @@ parts! {
     background: Background,
     clock: dyn Clock,
     config: Config,
-    damage: Damage,
+    error_handler: ErrorHandler,
     journals: Journals,
     kv: dyn KvEngine,
     ledger: Ledger,
@@ -84,7 +84,7 @@ impl Upkeep {
         let records = std::mem::take(&mut self.applied_records);
         let began = self.parts.clock.monotonic();
         let result = self.parts.kv.flush();
-        if self.parts.damage.or_fatal("flush the data", result).is_none() {
+        if self.parts.error_handler.or_fatal("flush the data", result).is_none() {
             return;
         }
         metrics::counter!(names::KV_FLUSHES).increment(1);
@@ -101,7 +101,7 @@ impl Upkeep {
         let mut removed = Vec::new();
         for record in records {
             let mark = self.parts.kv.get_flushed(&keys::lifecycle_mark_key(record.sequence));
-            match self.parts.damage.or_fatal("read a lifecycle mark", mark) {
+            match self.parts.error_handler.or_fatal("read a lifecycle mark", mark) {
                 Some(Some(_)) => removed.push(record),
                 Some(None) => self.applied_records.push(record),
                 None => return,
@@ -241,7 +241,7 @@ impl Worker for Upkeep {
                 UpkeepMail::Removed(removed) => self.trash.push(*removed),
                 UpkeepMail::RaiseVersion(version) => {
                     let saved = self.parts.version.raise(&*self.parts.log, version);
-                    self.parts.damage.or_fatal("save the cluster version", saved);
+                    self.parts.error_handler.or_fatal("save the cluster version", saved);
                 }
             }
         }

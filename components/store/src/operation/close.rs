@@ -17,8 +17,8 @@ use types::{Instant, Region, RegionId};
 use super::{Context, Host, Peers, rows::delete_rows};
 use crate::{
     apply::ApplyWorker,
-    damage::Cause,
     error::Error,
+    error_handler::Cause,
     mail::{ApplyMail, Closing, Isolation, OperationMail},
     past,
     replica::{Replica, RoundOutput},
@@ -85,7 +85,7 @@ pub(super) fn advance(peer: &mut impl Context, now: Instant, shared: &Shared, ou
                  copy?"
         );
         return shared
-            .damage
+            .error_handler
             .report(peer.region_id(), Cause::Peer { doing: "close for a merge", error: &error });
     }
     out.unfinished.push(peer.region_id());
@@ -109,7 +109,12 @@ impl ApplyWorker {
             }
         }
         let kept = past::ranges::keep(&*self.parts.kv, region_id);
-        if self.parts.damage.or_damage(region_id, "keep the ranges of an absorbed region", kept).is_none() {
+        if self
+            .parts
+            .error_handler
+            .or_fail_peer(region_id, "keep the ranges of an absorbed region", kept)
+            .is_none()
+        {
             return;
         }
         self.parts.router.send_operation(closed_by, OperationMail::Closed { closed: region_id });

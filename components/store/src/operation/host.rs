@@ -103,7 +103,10 @@ impl<P: Peers> Host<'_, P> {
             return true;
         }
         let tombstone = self.shared.kv.get(&keys::tombstone_key(region_id, peer_id));
-        self.shared.damage.or_damage(region_id, "read a tombstone", tombstone).is_none_or(|row| row.is_some())
+        self.shared
+            .error_handler
+            .or_fail_peer(region_id, "read a tombstone", tombstone)
+            .is_none_or(|row| row.is_some())
     }
 
     /// Adds a record to the round's log batch. Its effect follows once the record is durable.

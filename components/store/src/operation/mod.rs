@@ -8,7 +8,7 @@
 //! | replace the data of a peer | [`snapshot`] | a leader that has truncated the log that the peer needs |
 //! | create a peer without data | [`create`] | a message of the region's leader |
 //! | end a peer | [`destroy`] | a configuration without the peer |
-//! | take a damaged peer out of its region | [`quarantine`] | an order of placement, or a failure of the peer |
+//! | take a corrupt peer out of its region | [`quarantine`] | an order of placement, or a failure of the peer |
 //! | lead without a majority, or begin a region anew | [`recovery`] | an operator's plan |
 //!
 //! The rounds of the raft workers, apply workers and the log writer know no operation by name. They call the functions

@@ -1,4 +1,4 @@
-//! The quarantine of a damaged peer: it does not serve, apply further entries or send snapshots. Placement removes it, and it
+//! The quarantine of a corrupt peer: it does not serve, apply further entries or send snapshots. Placement removes it, and it
 //! ends like any removed peer.
 //!
 //! It still votes and acknowledges, so one whole replica has the majority that it needs to replace the others. It may even be

@@ -8,8 +8,8 @@ use kv::keys;
 use types::{KeyRange, RegionId, SplitTrace};
 
 use crate::{
-    damage::{Cause, is_damage},
     disk::codec::{self, RegionRow},
+    error_handler::{Cause, is_corruption},
     handle::Store,
 };
 
@@ -25,8 +25,10 @@ impl Store {
             own @ Some(_) => Ok(own),
         });
         let row = row.inspect_err(|error| {
-            if is_damage(error) {
-                self.inner.damage.report(region_id, Cause::Past { doing: "read an earlier range", error });
+            if is_corruption(error) {
+                self.inner
+                    .error_handler
+                    .report(region_id, Cause::Past { doing: "read an earlier range", error });
             } else {
                 tracing::error!(region = region_id.0, %error, "cannot read the region's row");
             }

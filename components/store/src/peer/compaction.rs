@@ -163,7 +163,7 @@ impl Peer {
 
     /// Returns whether a snapshot from here could not stand in for the log: the peer that lacks it may be the last correct replica.
     fn may_be_corrupt(&self, shared: &Shared) -> bool {
-        self.is_disputed() || shared.damage.concerns(self.region_id)
+        self.is_disputed() || shared.error_handler.concerns(self.region_id)
     }
 
     /// Returns the index up to which every peer has the log.

@@ -79,7 +79,7 @@ pub(crate) struct Peer {
     reported: Option<Box<Reported>>,
     fortify: FortifyState,
     idle: IdleState,
-    /// True if the peer is damaged. It keeps a log, and neither applies nor serves.
+    /// True if the peer is corrupt. It keeps a log, and neither applies nor serves.
     is_quarantined: bool,
     /// True while this peer is in the round's list.
     is_touched: bool,

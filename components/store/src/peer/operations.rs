@@ -166,7 +166,7 @@ impl Context for Peer {
         self.group.quorum_lost(now);
         operation::on_leadership_lost(self, now);
         self.fail_all();
-        shared.damage.on_quarantine(self.region_id);
+        shared.error_handler.on_quarantine(self.region_id);
         metrics::counter!(names::PEERS_QUARANTINED).increment(1);
         let region = self.region_id.0;
         tracing::warn!(

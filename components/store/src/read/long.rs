@@ -121,7 +121,8 @@ impl LongRead {
             Err(error) => {
                 let is_too_large = matches!(error, kv::Error::AnswerTooLarge { .. });
                 let retry = if is_too_large { self.want_split(parts) } else { None };
-                self.responder.reply(Err(retry.unwrap_or_else(|| parts.damage.answer(error, &self.region))));
+                self.responder
+                    .reply(Err(retry.unwrap_or_else(|| parts.error_handler.answer(error, &self.region))));
             }
         }
         None

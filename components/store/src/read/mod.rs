@@ -26,7 +26,7 @@
 //! leader writes, the region is divided, replaced or removed) changes neither the snapshot nor that moment. For the
 //! same reason the range of the region and the time by which values expire stay those of the first slice.
 
-mod damage;
+mod corruption;
 mod dead_rows;
 mod follower;
 mod long;
@@ -60,9 +60,9 @@ use crate::{
     },
     background::Background,
     config::Config,
-    damage::Damage,
     disk::{codec::ApplyState, version::ActiveVersion},
     error::{Error, Result},
+    error_handler::ErrorHandler,
     health::state::own::{OwnHealth, wall_lead_ms},
     lease::view::{LeaseView, Supporters},
     ledger::{Account, Ledger},
@@ -88,7 +88,7 @@ parts! {
     background: Background,
     clock: dyn Clock,
     config: Config,
-    damage: Damage,
+    error_handler: ErrorHandler,
     health: OwnHealth,
     kv: dyn KvEngine,
     ledger: Ledger,
@@ -286,7 +286,7 @@ impl ReadWorker {
         if ready.view.may_be_closed(ready.applied)
             && let Err(error) = kv::command::fence::check_query(&query, &region, &**round.snapshot)
         {
-            return responder.reply(Err(self.parts.damage.answer(error, &region)));
+            return responder.reply(Err(self.parts.error_handler.answer(error, &region)));
         }
         let (time, timeout) = (ready.time, ready.read.request.context.timeout);
         let scope = ReadScope { region_id: region.id, range: &region.range, time };
@@ -320,7 +320,7 @@ impl ReadWorker {
                 ends_by: now + LONG_READ_TIME_MAX,
                 waypoints: (!ready.read.request.context.can_page).then(Waypoints::default),
             })),
-            Err(error) => responder.reply(Err(self.parts.damage.answer(error, &region))),
+            Err(error) => responder.reply(Err(self.parts.error_handler.answer(error, &region))),
         }
     }
 

@@ -564,8 +564,8 @@ fn flushed_position(shared: &Shared, region_id: RegionId) -> Option<LogPosition>
     let flushed = ApplyState::read(region_id, |key| shared.kv.get_flushed(key));
     Some(
         shared
-            .damage
-            .or_damage(region_id, "read the flushed apply state", flushed)?
+            .error_handler
+            .or_fail_peer(region_id, "read the flushed apply state", flushed)?
             .unwrap_or_default()
             .position,
     )

@@ -3,8 +3,8 @@
 
 mod clocks;
 mod cluster;
+mod corruption;
 mod crashes;
-mod damage;
 mod disk_readers;
 mod empty_peers;
 mod expiry;

@@ -1,4 +1,4 @@
-//! The digests by which placement compares replicas, and the peers that serve nothing because they are damaged.
+//! The digests by which placement compares replicas, and the peers that serve nothing because they are corrupt.
 
 use std::time::Duration;
 
@@ -105,7 +105,7 @@ fn a_peer_in_quarantine_serves_nothing_also_after_a_restart_until_it_is_replaced
     cluster.set_peers(FIRST, 2, &peers[..2]);
     cluster.set_peers(FIRST, 3, &[peers[0], peers[1], (3_002, THIRD)]);
     assert_eq!(cluster.stored(THIRD, "a").as_deref(), Some(&b"2"[..]));
-    assert!(!is_quarantined(&cluster, THIRD) && cluster.store(THIRD).damaged_peers().is_empty());
+    assert!(!is_quarantined(&cluster, THIRD) && cluster.store(THIRD).corrupt_peers().is_empty());
 }
 
 #[test]

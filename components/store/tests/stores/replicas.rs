@@ -9,7 +9,7 @@ use types::{Outcome, PeerId, RegionId, StoreId};
 use crate::{
     FIRST,
     cluster::{Cluster, to_peers},
-    damage::ended,
+    corruption::ended,
     get,
     logs::Lines,
     quarantine::{overwrite, three_voters},
@@ -93,8 +93,8 @@ fn a_follower_that_answers_and_lacks_entries_is_reported_as_behind() {
     assert_eq!(pending_after_writes(&mut cluster), []);
 }
 
-/// Returns the stores with a damaged peer, after some followers have taken another value than their leader.
-fn damaged_after_divergence(followers: &'static [StoreId]) -> Vec<StoreId> {
+/// Returns the stores with a corrupt peer, after some followers have taken another value than their leader.
+fn corrupt_after_divergence(followers: &'static [StoreId]) -> Vec<StoreId> {
     let mut cluster = three_voters();
     cluster.alter(move |message| {
         if let StoreMessage::Raft(envelope) = message
@@ -112,13 +112,13 @@ fn damaged_after_divergence(followers: &'static [StoreId]) -> Vec<StoreId> {
     let _next = cluster.start_put(FIRST, "b", "1");
     cluster.advance(3 * WHILE);
     assert_eq!(cluster.put_to(RegionId::FIRST, "c", "1"), Ok(Outcome::Done));
-    cluster.stores().into_iter().filter(|id| !cluster.store(*id).damaged_peers().is_empty()).collect()
+    cluster.stores().into_iter().filter(|id| !cluster.store(*id).corrupt_peers().is_empty()).collect()
 }
 
 #[test]
-fn the_log_that_differs_from_the_majority_is_the_damaged_one_also_if_it_is_the_leaders() {
-    assert_eq!(damaged_after_divergence(&[THIRD]), [THIRD]);
-    assert_eq!(damaged_after_divergence(&[SECOND, THIRD]), [FIRST]);
+fn the_log_that_differs_from_the_majority_is_the_corrupt_one_also_if_it_is_the_leaders() {
+    assert_eq!(corrupt_after_divergence(&[THIRD]), [THIRD]);
+    assert_eq!(corrupt_after_divergence(&[SECOND, THIRD]), [FIRST]);
 }
 
 #[test]
@@ -190,7 +190,7 @@ fn in_a_dispute_a_follower_catches_up_by_the_log() {
         assert_eq!(cluster.stored(THIRD, "a") == cluster.stored(FIRST, "a"), is_disputed);
         // The recorded messages hold memory of their senders.
         cluster.sent.clear();
-        // An operator removes it, also beside a damaged replica.
+        // An operator removes it, also beside a corrupt replica.
         let goal = cluster.region(FIRST).peers[..2].to_vec();
         assert_eq!(cluster.admin(SECOND, AdminAction::Quarantine(goal[1].id)), Ok(()));
         assert_eq!(cluster.put(FIRST, "a", "3"), Ok(Outcome::Done));

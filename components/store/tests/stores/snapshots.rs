@@ -443,16 +443,16 @@ fn chunks_and_answers(cluster: &Cluster) -> (BTreeMap<u64, usize>, BTreeMap<u64,
     (chunks, answers)
 }
 
-/// The receiver does not stage a damaged chunk. The sender repeats that chunk, and the transfer goes on.
+/// The receiver does not stage a corrupt chunk. The sender repeats that chunk, and the transfer goes on.
 #[test]
-fn a_damaged_chunk_is_refused_and_sent_again() {
+fn a_corrupt_chunk_is_refused_and_sent_again() {
     let value = "v".repeat(2_048);
     let mut cluster = without_the_third_for_long(&value);
-    let is_damaged = Rc::new(Cell::new(false));
-    let damaged = Rc::clone(&is_damaged);
+    let is_corrupt = Rc::new(Cell::new(false));
+    let corrupt = Rc::clone(&is_corrupt);
     cluster.alter(move |message| {
         let StoreMessage::Snapshot(SnapshotMessage::Chunk(chunk)) = message else { return };
-        if chunk.number != 5 || damaged.replace(true) {
+        if chunk.number != 5 || corrupt.replace(true) {
             return;
         }
         let (_, stored) = chunk.pairs.last_mut().expect("it has pairs");
@@ -462,7 +462,7 @@ fn a_damaged_chunk_is_refused_and_sent_again() {
     });
     cluster.heal(THIRD);
     cluster.advance(Duration::from_millis(900));
-    assert!(is_damaged.get());
+    assert!(is_corrupt.get());
     assert_eq!(cluster.stored(THIRD, "key-299"), None, "chunk 5 is not there");
     cluster.advance(Duration::from_secs(4));
     for number in 0..300 {

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use proptest::{collection::vec, option, prelude::*, sample::select};
 use proto::{Message as _, raft as wire};
 use raft::{Echo, Message, MessageBody};
-use script::damaged;
+use script::corrupted;
 use store::{RaftEnvelope, StoreMessage};
 use types::{Chain, Entry, EntryKind, Index, Instant, KeyRange, LogPosition, RegionId, Term};
 
@@ -105,7 +105,7 @@ proptest! {
     }
 
     #[test]
-    fn a_damaged_batch_is_refused_or_has_messages(bytes in damaged(batch().prop_map(|(_, bytes)| bytes))) {
+    fn a_corrupt_batch_is_refused_or_has_messages(bytes in corrupted(batch().prop_map(|(_, bytes)| bytes))) {
         for message in read_batch(bytes).unwrap_or_default() {
             prop_assert_eq!(read(write(&message)), Some(message));
         }
@@ -117,7 +117,7 @@ proptest! {
     }
 
     #[test]
-    fn any_bytes_are_refused_or_a_message(bytes in damaged(message().prop_map(|it| write(&it)))) {
+    fn any_bytes_are_refused_or_a_message(bytes in corrupted(message().prop_map(|it| write(&it)))) {
         if let Some(message) = read(bytes) {
             prop_assert_eq!(read(write(&message)), Some(message));
         }

@@ -37,7 +37,7 @@ pub(crate) fn status_response(
         regions_without_writes_count: health.count(Problem::NoWrites),
         regions_without_reads_count: health.count(Problem::NoReads),
         regions_with_few_copies_count: health.count(Problem::FewReplicas),
-        regions_damaged_count: health.count(Problem::Damaged),
+        regions_damaged_count: health.count(Problem::Corrupt),
         regions_unverified_count: health.unverified_count,
         regions_verified_count: health.verified_count,
         copies_wanted: narrow(replicas_wanted),
@@ -80,7 +80,7 @@ fn numbers(problems: &[Problem]) -> Vec<i32> {
             Problem::NoWrites => admin::RegionProblem::NoWrites,
             Problem::NoReads => admin::RegionProblem::NoReads,
             Problem::NoLeader => admin::RegionProblem::NoLeader,
-            Problem::Damaged => admin::RegionProblem::Damaged,
+            Problem::Corrupt => admin::RegionProblem::Damaged,
             Problem::FewReplicas => admin::RegionProblem::FewCopies,
             Problem::Behind => admin::RegionProblem::Behind,
         })

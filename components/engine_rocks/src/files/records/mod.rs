@@ -30,8 +30,8 @@ pub(crate) struct Ends {
 #[derive(Debug)]
 pub(crate) enum Flaw {
     Unreadable(io::Error),
-    /// A description of the damage, and its offset.
-    Damaged(&'static str, u64),
+    /// A description of the corruption, and its offset.
+    Corrupt(&'static str, u64),
 }
 
 /// Reads a file from beginning to end, and shows the beginning of each complete write to `on_write`.
@@ -84,7 +84,7 @@ impl Scan {
     fn take_block(&mut self, block: &[u8], on_write: &mut impl FnMut(&[u8])) -> Result<(), Flaw> {
         match self.unfinished {
             Some(offset) if block.iter().any(|byte| *byte != 0) => {
-                return Err(Flaw::Damaged("an incomplete record is followed by others", offset));
+                return Err(Flaw::Corrupt("an incomplete record is followed by others", offset));
             }
             Some(_) => {}
             None => self.take_records(block, on_write)?,
@@ -99,13 +99,13 @@ impl Scan {
             let offset = self.ends.file_len + at as u64;
             let Some(record) = Record::of(&block[at..]).filter(Record::is_intact) else {
                 self.unfinished = Some(offset);
-                return check_unfinished(block, at).map_err(|what| Flaw::Damaged(what, offset));
+                return check_unfinished(block, at).map_err(|what| Flaw::Corrupt(what, offset));
             };
             self.is_within_write = match (record.kind, self.is_within_write) {
                 (FIRST, false) | (MIDDLE, true) => true,
                 (LAST, true) | (WHOLE, false) => false,
                 (FIRST | MIDDLE | LAST | WHOLE, _) => {
-                    return Err(Flaw::Damaged("a part of a write is missing", offset));
+                    return Err(Flaw::Corrupt("a part of a write is missing", offset));
                 }
                 // Records that are not writes, such as options of the file, stand alone.
                 (_, within) => within,

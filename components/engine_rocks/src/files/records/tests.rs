@@ -94,7 +94,7 @@ fn a_write_that_a_loss_of_power_left_unfinished_ends_the_file() {
 }
 
 #[test]
-fn a_flipped_bit_is_damage_also_where_the_write_ends_in_zeros() {
+fn a_flipped_bit_is_corruption_also_where_the_write_ends_in_zeros() {
     let mut draw = draws(11);
     for zeros in [0, 1, 700, 2_000, 2_900] {
         let payloads =
@@ -109,13 +109,13 @@ fn a_flipped_bit_is_damage_also_where_the_write_ends_in_zeros() {
             let mut bytes = written.bytes.clone();
             bytes[bit / 8] ^= 1 << (bit % 8);
             let result = find_ends(&bytes[..], |_| {});
-            assert!(matches!(result, Err(Flaw::Damaged(..))), "{zeros} zeros, bit {bit}: {result:?}");
+            assert!(matches!(result, Err(Flaw::Corrupt(..))), "{zeros} zeros, bit {bit}: {result:?}");
         }
     }
 }
 
 #[test]
-fn more_damage_is_found_where_the_write_ends_in_another_byte() {
+fn more_corruption_is_found_where_the_write_ends_in_another_byte() {
     let mut draw = draws(13);
     let mut last = payload(9_000, 8_500, &mut draw);
     last.push(u8::MAX);
@@ -125,14 +125,14 @@ fn more_damage_is_found_where_the_write_ends_in_another_byte() {
         let (start, len) = (written.ends[0] + draw(8_000), 2 + draw(500));
         bytes[start..start + len].iter_mut().for_each(|byte| *byte = !*byte);
         assert!(
-            matches!(find_ends(&bytes[..], |_| {}), Err(Flaw::Damaged(..))),
+            matches!(find_ends(&bytes[..], |_| {}), Err(Flaw::Corrupt(..))),
             "{len} bytes from {start} on"
         );
     }
 }
 
 #[test]
-fn missing_blocks_are_damage_where_more_follows() {
+fn missing_blocks_are_corruption_where_more_follows() {
     let mut draw = draws(17);
     let written =
         write(&[payload(100, 0, &mut draw), payload(200_000, 0, &mut draw), payload(300, 0, &mut draw)]);
@@ -141,6 +141,6 @@ fn missing_blocks_are_damage_where_more_follows() {
         let start = draw(written.ends[1] / SECTOR_LEN) * SECTOR_LEN;
         let end = (start + (1 + draw(100)) * SECTOR_LEN).min(written.ends[1] - 1);
         bytes[start..end].fill(0);
-        assert!(matches!(find_ends(&bytes[..], |_| {}), Err(Flaw::Damaged(..))), "{start}..{end}");
+        assert!(matches!(find_ends(&bytes[..], |_| {}), Err(Flaw::Corrupt(..))), "{start}..{end}");
     }
 }

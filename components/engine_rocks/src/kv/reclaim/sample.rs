@@ -126,7 +126,7 @@ impl std::ops::AddAssign for Dead {
     }
 }
 
-/// Returns the flushed pair of a key. One that cannot be read counts as none: its readers report the damage.
+/// Returns the flushed pair of a key. One that cannot be read counts as none: its readers report the corruption.
 pub(super) fn read_old(db: &Db, key: &[u8], blob_bytes_min: u64, neighbours: &mut Vec<u8>) -> OldPair {
     let mut options = ReadOptions::default();
     options.set_read_tier(ReadTier::Persisted);

@@ -27,7 +27,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use actor::Now;
 use types::{
-    ClusterSettings, ClusterVersion, DamagedPeer, Digest, DigestCommand, Instant, LeaderReport, PeerId,
+    ClusterSettings, ClusterVersion, CorruptPeer, Digest, DigestCommand, Instant, LeaderReport, PeerId,
     PeerIdentity, Region, RegionId, Split, StoreId, StoreLoad, StoreRecord, Term, WallTime,
 };
 
@@ -74,7 +74,7 @@ pub(crate) trait Locals: Send {
         BTreeMap::new()
     }
 
-    fn damaged_peers(&self) -> Vec<DamagedPeer> {
+    fn corrupt_peers(&self) -> Vec<CorruptPeer> {
         Vec::new()
     }
 
@@ -387,8 +387,8 @@ impl Agent {
         report.unreachable.clone_from(&self.unreachable);
         report.arrivals = self.locals.arrivals();
         report.book_hash = self.book_hash;
-        report.damaged_peers = self.locals.damaged_peers();
-        report.damaged_peers.truncate(REPORT_REGIONS_MAX);
+        report.corrupt_peers = self.locals.corrupt_peers();
+        report.corrupt_peers.truncate(REPORT_REGIONS_MAX);
         let (to, request_id) = (self.find_placement_leader(), self.new_request_id());
         self.reports.complete(self.now, request_id, &mut report);
         self.send(to, request_id, Message::ToLeader(Request::Report(Box::new(report))));

@@ -17,10 +17,10 @@ pub enum Problem {
     NoWrites,
     /// No peer on a live store is known to lead it.
     NoLeader,
-    /// The store of its leader has damaged data, or its reads hang.
+    /// The store of its leader has corrupt data, or its reads hang.
     NoReads,
-    /// A replica is damaged, or its replicas differ.
-    Damaged,
+    /// A replica is corrupt, or its replicas differ.
+    Corrupt,
     /// Fewer of its replicas count than are wanted.
     FewReplicas,
     /// A peer lags too far behind to count on.
@@ -80,10 +80,10 @@ impl Conditions {
             (
                 Problem::NoReads,
                 leader.is_some_and(|id| {
-                    self.faults(id).any(|fault| [Fault::Damaged, Fault::ReadsStuck].contains(&fault))
+                    self.faults(id).any(|fault| [Fault::Corrupt, Fault::ReadsStuck].contains(&fault))
                 }),
             ),
-            (Problem::Damaged, route.soundness.is_disputed || !route.soundness.damaged_peers.is_empty()),
+            (Problem::Corrupt, route.soundness.is_disputed || !route.soundness.corrupt_peers.is_empty()),
             (Problem::FewReplicas, replica_count < needed_count),
             (Problem::Behind, !route.pending_peers.is_empty()),
         ];

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use types::{
-    ClusterSettings, DamagedPeer, Digest, DigestCommand, Epoch, Goal, KeyRange, LeaderReport, PeerId, Region,
+    ClusterSettings, CorruptPeer, Digest, DigestCommand, Epoch, Goal, KeyRange, LeaderReport, PeerId, Region,
     RegionId, StoreId, StoreLoad, StoreRecord, Term,
 };
 
@@ -70,7 +70,7 @@ pub(crate) struct StoreReport {
     /// `None`: the store has not measured it anew.
     pub traffic: Option<Traffic>,
     /// All that the store knows, as far as there is room.
-    pub damaged_peers: Vec<DamagedPeer>,
+    pub corrupt_peers: Vec<CorruptPeer>,
     pub digests: Vec<Digest>,
     pub arrivals: Vec<Arrival>,
     /// A hash of the store's address book, or zero.

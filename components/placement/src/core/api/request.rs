@@ -452,9 +452,9 @@ pub enum Verdict {
     #[default]
     Pending,
     Sound,
-    /// A replica is damaged, and is being replaced.
-    Damaged,
-    /// Replicas differ or are damaged, and no sound majority is known.
+    /// A replica is corrupt, and is being replaced.
+    Corrupt,
+    /// Replicas differ or are corrupt, and no sound majority is known.
     Disputed,
     /// Not all replicas could be compared.
     Unknown,

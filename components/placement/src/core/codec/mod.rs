@@ -56,7 +56,7 @@ proto::messages! {
     ReportWait => wire::ReportWait { waiter, holder, key, is_over }
     StoreReport => wire::StoreReport {
         record as store if has_id, number, follows, is_full, has_more, load as stats, leads, leads_no_longer,
-        siblings, orphan_peers, used_regions as used_region_ids, traffic, damaged_peers, digests,
+        siblings, orphan_peers, used_regions as used_region_ids, traffic, corrupt_peers as damaged_peers, digests,
         unreachable as unreachable_store_ids, arrivals, book_hash,
     }
     Arrival => wire::Arrival { region_id, received_bytes }

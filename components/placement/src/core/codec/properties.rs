@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use proptest::{collection::vec, prelude::*, sample::select};
-use script::damaged;
+use script::corrupted;
 use types::{ClusterSettings, Epoch, KeyRange, Region, RegionId, StoreId, StoreRecord, WallTime};
 
 use super::{
@@ -55,12 +55,12 @@ fn encoded(row: &Row) -> (Bytes, Bytes) {
     (key, value.unwrap_or_default())
 }
 
-fn damaged_row() -> impl Strategy<Value = (Vec<u8>, Vec<u8>)> {
+fn corrupt_row() -> impl Strategy<Value = (Vec<u8>, Vec<u8>)> {
     row().prop_flat_map(|row| {
         let (key, value) = encoded(&row);
         (
-            prop_oneof![4 => Just(key.to_vec()), 1 => damaged(Just(key.to_vec()))],
-            damaged(Just(value.to_vec())),
+            prop_oneof![4 => Just(key.to_vec()), 1 => corrupted(Just(key.to_vec()))],
+            corrupted(Just(value.to_vec())),
         )
     })
 }
@@ -84,7 +84,7 @@ proptest! {
     }
 
     #[test]
-    fn any_bytes_are_refused_or_a_row((key, value) in damaged_row()) {
+    fn any_bytes_are_refused_or_a_row((key, value) in corrupt_row()) {
         if let Ok(row) = Row::decode(&key.into(), &value.into()) {
             let (key, value) = encoded(&row);
             prop_assert_eq!(Row::decode(&key, &value), Ok(row));
@@ -92,14 +92,14 @@ proptest! {
     }
 
     #[test]
-    fn any_bytes_are_refused_or_a_request(bytes in damaged(request())) {
+    fn any_bytes_are_refused_or_a_request(bytes in corrupted(request())) {
         if let Ok(message) = decode_request(bytes.into()) {
             prop_assert_eq!(decode_request(encode_request(message.clone())), Ok(message));
         }
     }
 
     #[test]
-    fn any_bytes_are_refused_or_a_response(bytes in damaged(response())) {
+    fn any_bytes_are_refused_or_a_response(bytes in corrupted(response())) {
         if let Ok(response) = decode_response(bytes.into()) {
             prop_assert_eq!(decode_response(encode_response(response.clone())), Ok(response));
         }

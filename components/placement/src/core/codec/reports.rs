@@ -73,7 +73,7 @@ impl Field<i32> for Verdict {
         let verdict = match self {
             Verdict::Pending => wire::Verdict::Unspecified,
             Verdict::Sound => wire::Verdict::Sound,
-            Verdict::Damaged => wire::Verdict::Damaged,
+            Verdict::Corrupt => wire::Verdict::Damaged,
             Verdict::Disputed => wire::Verdict::Disputed,
             Verdict::Unknown => wire::Verdict::Unknown,
         };
@@ -81,7 +81,7 @@ impl Field<i32> for Verdict {
     }
 
     fn from_wire(number: i32, message: &'static str, field: &'static str) -> Result<Verdict> {
-        let all = [Verdict::Pending, Verdict::Sound, Verdict::Damaged, Verdict::Disputed, Verdict::Unknown];
+        let all = [Verdict::Pending, Verdict::Sound, Verdict::Corrupt, Verdict::Disputed, Verdict::Unknown];
         all.into_iter()
             .find(|verdict| verdict.into_wire() == number)
             .ok_or_else(|| unknown(message, field, number))

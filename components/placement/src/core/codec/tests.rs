@@ -168,7 +168,7 @@ fn route(id: u64) -> RegionRoute {
         soundness: types::Soundness {
             verified: WallTime(16),
             is_disputed: true,
-            damaged_peers: vec![PeerId(17)],
+            corrupt_peers: vec![PeerId(17)],
         },
     }
 }
@@ -217,7 +217,7 @@ pub(super) fn full_report() -> StoreReport {
                 .into(),
             other_rate: 3,
         }),
-        damaged_peers: vec![types::DamagedPeer { region_id, peer_id, is_quarantined: true }],
+        corrupt_peers: vec![types::CorruptPeer { region_id, peer_id, is_quarantined: true }],
         digests: vec![types::Digest {
             region_id,
             peer_id,

@@ -270,7 +270,7 @@ fn how_ended(
     if is_joint(region) {
         return None;
     }
-    // The next leader may be damaged or behind, and its repair waits for the end of this operation.
+    // The next leader may be corrupt or behind, and its repair waits for the end of this operation.
     let is_handing_over = matches!(&operation.goal, Goal::PeersAndLeader(peers, _) if *peers == region.peers);
     // A large region waits for its turn behind others of its size, and then has more log to catch up on.
     let size_bytes = reported.size(region.id).unwrap_or_default().size_bytes;

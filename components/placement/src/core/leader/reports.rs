@@ -53,7 +53,7 @@ impl Serving {
         }
         self.cluster.reported.link_reports.set(from, report.unreachable);
         self.cluster.take_arrivals(from, &report.arrivals);
-        self.scrubber().take_findings(from, report.damaged_peers, &report.digests);
+        self.scrubber().take_findings(from, report.corrupt_peers, &report.digests);
         metrics::counter!(names::PLACEMENT_REPORTS).increment(report.leads.len() as u64);
         if report.is_full {
             self.cluster.reported.clear_leaders_on(self.cluster.now, from);

@@ -25,7 +25,7 @@ impl Serving {
             placement_group_changing: group_operation.map(|operation| operation.age(cluster.now.wall)),
             regions: Vec::with_capacity(cluster.directory.regions().len()),
             busy: cluster.reported.loads.busy(cluster.now.monotonic),
-            damaged: self.scrubs.removable_peers(cluster),
+            corrupt: self.scrubs.removable_peers(cluster),
             disputed: cluster.disputed_regions().collect(),
             displaced: self.pins.displaced_regions(cluster),
             compared: self.scrubs.compared_regions(),

@@ -58,8 +58,8 @@ pub(crate) struct ClusterView<'a> {
     pub wanted_learners: BTreeSet<PeerId>,
     /// The regions with many requests.
     pub busy: BTreeMap<RegionId, Busy>,
-    /// The damaged peers, with `true` for those that may go: they are in quarantine, and another replica has proven whole.
-    pub damaged: BTreeMap<PeerId, bool>,
+    /// The corrupt peers, with `true` for those that may go: they are in quarantine, and another replica has proven whole.
+    pub corrupt: BTreeMap<PeerId, bool>,
     /// The regions whose replicas differ.
     pub disputed: BTreeSet<RegionId>,
     /// The regions that their pinned leader has not led for a while.
@@ -253,18 +253,18 @@ impl ClusterView<'_> {
         let facts = move |peer: &PeerIdentity| ReplicaFacts {
             is_heard: self.store(peer.store_id).is_heard() && !down.contains(&peer.id),
             is_current: !pending.contains(&peer.id),
-            is_whole: !self.damaged.contains_key(&peer.id),
+            is_whole: !self.corrupt.contains_key(&peer.id),
         };
         ReplicaSet { peers: &region.peers, is_disputed: self.disputed.contains(&region.id), facts }
     }
 
-    /// Leaves the regions to repair whose replicas are damaged, differ, or may be about to.
+    /// Leaves the regions to repair whose replicas are corrupt, differ, or may be about to.
     fn keep_sound_regions(&mut self) {
         self.regions.retain(|RegionSummary { region, .. }| {
             !self.disputed.contains(&region.id)
                 && !self.compared.contains(&region.id)
-                && (self.damaged.is_empty()
-                    || region.peers.iter().all(|peer| !self.damaged.contains_key(&peer.id)))
+                && (self.corrupt.is_empty()
+                    || region.peers.iter().all(|peer| !self.corrupt.contains_key(&peer.id)))
         });
     }
 

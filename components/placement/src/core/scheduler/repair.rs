@@ -70,7 +70,7 @@ pub(super) fn repair(view: &mut ClusterView<'_>, Plan { goals, stuck, .. }: &mut
         let peers = &summary.region.peers;
         // Every look visits all regions, and nearly all of them are complete.
         let is_complete =
-            view.damaged.is_empty() && peers.len() == view.voter_count && peers.iter().all(is_fine);
+            view.corrupt.is_empty() && peers.len() == view.voter_count && peers.iter().all(is_fine);
         if is_complete {
             None
         } else {
@@ -235,8 +235,8 @@ pub(super) fn next_voter(
 /// the quorum. One with a learner of the region has the data already.
 pub(super) fn candidates(region: &Region, view: &ClusterView<'_>) -> Vec<StoreId> {
     let voters = voters_of(region);
-    let is_damaged = |id| region.find_peer_on(id).is_some_and(|peer| view.damaged.contains_key(&peer.id));
-    let is_candidate = |id: &StoreId| view.store(*id).has_room() && !voters.contains(id) && !is_damaged(*id);
+    let is_corrupt = |id| region.find_peer_on(id).is_some_and(|peer| view.corrupt.contains_key(&peer.id));
+    let is_candidate = |id: &StoreId| view.store(*id).has_room() && !voters.contains(id) && !is_corrupt(*id);
     let mut candidates: Vec<StoreId> = view.stores.keys().copied().filter(is_candidate).collect();
     let links = view.link_reports.links();
     candidates.sort_by_cached_key(|id| {
@@ -339,11 +339,11 @@ impl fmt::Display for Stuck {
 /// Returns the next step of a region with a peer in quarantine that may go.
 ///
 /// Beside a majority that counts, the peer is removed. Then the region gets a new voter, which may be on the same store. Without
-/// that majority the region needs the votes of its damaged peers. So a new voter comes first if a store is left for it, and they
+/// that majority the region needs the votes of its corrupt peers. So a new voter comes first if a store is left for it, and they
 /// go one at a time.
 fn heal(region: &Region, troubled: [&[PeerId]; 2], view: &ClusterView<'_>) -> Option<Change> {
     let replicas = view.replicas(region, troubled);
-    let removable = region.peers.iter().filter(|peer| view.damaged.get(&peer.id) == Some(&true));
+    let removable = region.peers.iter().filter(|peer| view.corrupt.get(&peer.id) == Some(&true));
     let leaving =
         removable.min_by_key(|peer| ((replicas.facts)(peer).is_heard, (replicas.facts)(peer).is_current))?;
     let (mut voters, candidates) = (voters_of(region), candidates(region, view));

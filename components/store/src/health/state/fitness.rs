@@ -28,7 +28,7 @@ impl Ability {
         // Stuck links and corrupt data concern single regions, whose leaders step down by themselves.
         let fails = |fault| match fault {
             Fault::Leaving | Fault::Stuck | Fault::ReadsStuck => true,
-            Fault::Full | Fault::Damaged | Fault::CutOff => false,
+            Fault::Full | Fault::Corrupt | Fault::CutOff => false,
         };
         if unfitness.is_fit() {
             Ability::Fit

@@ -17,8 +17,8 @@ use raft::MessageBody;
 use types::{Incarnation, Instant, StoreId};
 
 use crate::{
-    damage::Damage,
     error::OpenError,
+    error_handler::ErrorHandler,
     limits::{MARKS_SAVE_INTERVAL, RUNS_KEPT, WITNESS_WAIT, WITNESS_WAIT_TO_VOTE},
     message::{StoreMessage, SyncMark},
 };
@@ -204,7 +204,7 @@ impl Witnesses {
         from: StoreId,
         messages: &[StoreMessage],
         log: &dyn LogEngine,
-        damage: &Damage,
+        error_handler: &ErrorHandler,
     ) -> Part {
         let mut marks = self.0.lock();
         if marks.is_outdated {
@@ -221,7 +221,7 @@ impl Witnesses {
         if let Err(error) = log.write(&LogBatch { local_rows, ..LogBatch::default() }, true) {
             tracing::error!(%error, "the directory cannot be marked as outdated");
         }
-        damage.on_outdated(from);
+        error_handler.on_outdated(from);
         Part::None
     }
 }

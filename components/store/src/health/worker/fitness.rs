@@ -152,7 +152,7 @@ impl Liveness {
         Unfitness::default()
             .and(Reason::Stopping, it.is_stopping)
             .and(Reason::Resigned, it.is_resigned)
-            .and(Reason::Damaged, self.parts.damage.is_found())
+            .and(Reason::Corrupt, self.parts.error_handler.has_corruption())
             .and(Reason::ClockOff, self.clock.is_off())
             .and(Reason::DiskFull, it.space.is_full())
             .and(Reason::Slow, it.disk.is_slow && it.hands_over_when_slow)

@@ -28,9 +28,9 @@ use self::{
 };
 use crate::{
     config::Config,
-    damage::Damage,
     directory::RegionDirectory,
     disk::space::Space,
+    error_handler::ErrorHandler,
     health::state::{
         own::{self, OwnHealth, StoreCondition},
         witness::Witnesses,
@@ -54,7 +54,7 @@ use crate::{
 
 parts! {
     config: Config,
-    damage: Damage,
+    error_handler: ErrorHandler,
     directory: RegionDirectory,
     health: OwnHealth,
     router: Router,

@@ -297,7 +297,7 @@ fn hull<'a>(mut regions: impl DoubleEndedIterator<Item = &'a Arc<Region>>) -> Op
 
 fn failed(region: Option<&Region>, error: engine::Error, parts: &Parts) -> Error {
     let error = kv::Error::from(error);
-    region.into_iter().for_each(|region| _ = parts.damage.note(region.id, &error));
+    region.into_iter().for_each(|region| _ = parts.error_handler.note(region.id, &error));
     Error::Refused(format!("the journal cannot be read: {error}"))
 }
 

@@ -17,9 +17,9 @@ use types::{Command, Instant, KeyRange, feed::Feeds};
 use self::{backlogs::Backlogs, leadership::Leadership, trim::Trimmer};
 use crate::{
     config::Config,
-    damage::Damage,
     directory::RegionDirectory,
     disk::version::ActiveVersion,
+    error_handler::ErrorHandler,
     health::state::own::OwnHealth,
     journal::{Journals, Waiter},
     ledger::Ledger,
@@ -39,7 +39,7 @@ use crate::{
 parts! {
     clock: dyn Clock,
     config: Config,
-    damage: Damage,
+    error_handler: ErrorHandler,
     directory: RegionDirectory,
     health: OwnHealth,
     journals: Journals,

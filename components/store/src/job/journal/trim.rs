@@ -155,7 +155,7 @@ impl Trimmer {
                     Ok(())
                 });
             if let Err(error) = planned {
-                parts.damage.note(region_id, &error.into());
+                parts.error_handler.note(region_id, &error.into());
             }
             if row_count_left == 0 || trims.len() == TRIMS_MAX {
                 self.due.push(region_id);
@@ -189,7 +189,10 @@ impl Journal {
 
     fn read(region: &Region, snapshot: &dyn KvSnapshot, parts: &Parts) -> Option<Journal> {
         let heads = Head::all_in(&region.range, snapshot);
-        Journal::new(region.id, heads.map_err(|error| parts.damage.note(region.id, &error.into())).ok()?)
+        Journal::new(
+            region.id,
+            heads.map_err(|error| parts.error_handler.note(region.id, &error.into())).ok()?,
+        )
     }
 
     /// Returns the rows that go, if there are any.

@@ -91,7 +91,7 @@ fn answer_for_absorbed(host: &mut Host<'_, impl Peers>, from: StoreId, region_id
         successor = successor.or_else(|| parse_successor(value));
         ControlFlow::Continue(())
     });
-    if host.shared.damage.or_damage(region_id, "read tombstones", scanned).is_none() {
+    if host.shared.error_handler.or_fail_peer(region_id, "read tombstones", scanned).is_none() {
         return;
     }
     let Some((successor, version)) = successor else { return };

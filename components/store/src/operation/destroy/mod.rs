@@ -159,10 +159,10 @@ impl ApplyWorker {
             write_effect(&record.change, rows);
             Ok(())
         });
-        if self.parts.damage.or_damage(region_id, "destroy a replica", written).is_none() {
+        if self.parts.error_handler.or_fail_peer(region_id, "destroy a replica", written).is_none() {
             return;
         }
-        self.parts.damage.on_peer_ended(region_id);
+        self.parts.error_handler.on_peer_ended(region_id);
         self.parts.directory.remove(region_id);
         self.parts.directory.end_change(region_id);
         self.parts.router.upkeep.send(UpkeepMail::RecordApplied(Box::new(record)));

@@ -17,8 +17,8 @@ use types::Instant;
 
 use crate::{
     background::{Background, Job, Priority},
-    damage::{Cause, Damage, is_kv_damage},
     disk::codec::ApplyState,
+    error_handler::{Cause, ErrorHandler, is_kv_corruption},
     limits::{TRASH_DELETIONS_MAX, TRASH_KEPT, TRASH_ROOM_PART, TRASH_SLICE_BYTES},
     mail::{DestroyStage, OperationMail, RemovedPeer},
     router::Router,
@@ -27,7 +27,7 @@ use crate::{
 
 parts! {
     background: Background,
-    damage: Damage,
+    error_handler: ErrorHandler,
     kv: dyn KvEngine,
     router: Router,
 }
@@ -136,7 +136,7 @@ impl Trash {
         let region = copying.peer.region_id;
         let progress = copying.copy_slice(&*self.parts.kv, bytes_max);
         // The replacement of a corrupt replica may have to come to this store.
-        let priority = Priority::urgent_if(self.parts.damage.is_found());
+        let priority = Priority::urgent_if(self.parts.error_handler.has_corruption());
         self.next_slice = self.parts.background.charge(Job::Trash, priority, now);
         match progress {
             Ok(Progress::Unfinished) => return self.copying = Some(copying),
@@ -153,15 +153,15 @@ impl Trash {
             }
             Err(NoCopy::Write(error)) if !error.is_limit() => {
                 // The peer keeps its data, and the next start copies it again.
-                self.parts.damage.or_fatal::<()>("copy a replica to the trash", Err(error));
+                self.parts.error_handler.or_fatal::<()>("copy a replica to the trash", Err(error));
                 return;
             }
             Err(reason) => {
                 if let NoCopy::Read(error) = &reason
-                    && is_kv_damage(error)
+                    && is_kv_corruption(error)
                 {
                     self.parts
-                        .damage
+                        .error_handler
                         .report(region, Cause::Past { doing: "copy a replica to the trash", error });
                 }
                 tracing::warn!(region = region.0, %reason, "the trash keeps no copy of this replica's data");
@@ -197,8 +197,11 @@ impl Trash {
     fn begin_next(&mut self) -> Option<Copying> {
         let peer = self.waiting.pop_front()?;
         let state = ApplyState::read(peer.region_id, |key| self.parts.kv.get(key));
-        let ApplyState { position, size, .. } =
-            self.parts.damage.or_damage(peer.region_id, "read an apply state", state)?.unwrap_or_default();
+        let ApplyState { position, size, .. } = self
+            .parts
+            .error_handler
+            .or_fail_peer(peer.region_id, "read an apply state", state)?
+            .unwrap_or_default();
         let least_bytes = if size.is_vague() { 0 } else { size.measured.size_bytes / 2 };
         // The index tells an operator which store has the newest copy.
         let index = position.index;
@@ -245,6 +248,6 @@ impl Copying {
 fn delete(name: &str, parts: &Parts) {
     let deleted = parts.kv.stage_delete(name);
     if !deleted.as_ref().is_err_and(engine::Error::is_limit) {
-        parts.damage.or_fatal("delete a file of the trash", deleted);
+        parts.error_handler.or_fatal("delete a file of the trash", deleted);
     }
 }

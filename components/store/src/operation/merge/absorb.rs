@@ -12,8 +12,8 @@ use types::{LogPosition, PastEnd, Region, RegionId, SplitTrace};
 
 use crate::{
     apply::ApplyWorker,
-    damage::Cause,
     disk::codec::{self, ApplyState, RegionRow},
+    error_handler::Cause,
     mail::{AbsorbDraft, ApplyMail, Closing, Effect, OperationMail, ReachedCommand, UpkeepMail},
     operation::{
         Context, Host, Peers, Rewrite,
@@ -68,7 +68,10 @@ pub(super) fn record_merge(host: &mut Host<'_, impl Peers>, target_id: RegionId)
     let store_id = host.shared.ident.store_id;
     let Some(ended) = draft.source.find_peer_on(store_id) else {
         let error = format!("its source, region {}, has no replica here", draft.source.id);
-        return host.shared.damage.report(target_id, Cause::Peer { doing: "record a merge", error: &error });
+        return host
+            .shared
+            .error_handler
+            .report(target_id, Cause::Peer { doing: "record a merge", error: &error });
     };
     // It holds the commit index, which a start without a quorum needs to repeat the merge.
     host.out.write_state(target_id, peer.raft_state());
@@ -90,7 +93,7 @@ impl ApplyWorker {
         let (target_id, source_id) = (region.id, source.region_id);
         let kv = &*self.parts.kv;
         let written = write_record(kv, &record, |rows| write_effect(kv, &record.change, rows));
-        if self.parts.damage.or_damage(target_id, "merge two regions", written).is_none() {
+        if self.parts.error_handler.or_fail_peer(target_id, "merge two regions", written).is_none() {
             return;
         }
         self.parts.directory.absorb(&Arc::new(region.clone()), source_id);
@@ -166,7 +169,7 @@ pub(in crate::operation) fn write_effect(
             | kv::Error::Fenced
             | kv::Error::Closed
             | kv::Error::Session(_)
-            | kv::Error::Corruption { .. } => codec::damaged(source.region_id, "session", &text),
+            | kv::Error::Corruption { .. } => codec::corrupt(source.region_id, "session", &text),
         }
     })?;
     bury(source, region, rows);

@@ -215,7 +215,8 @@ fn find_step_of_target(
         // A tombstone shows that the source has changed its peers since. Without it, the peer has not begun yet.
         let me = source.find_peer_on(peer.me().store_id).filter(|_| peer.is_leader())?;
         let tombstone = shared.kv.get(&kv::keys::tombstone_key(source.id, me.id));
-        let has_ended = shared.damage.or_damage(source.id, "read a tombstone", tombstone)?.is_some();
+        let has_ended =
+            shared.error_handler.or_fail_peer(source.id, "read a tombstone", tombstone)?.is_some();
         return has_ended.then_some(MergeStep::Release);
     };
     let (seen, its_part) = view.read(|view| (view.region.clone(), view.merge_part.clone()));

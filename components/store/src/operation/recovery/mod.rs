@@ -119,7 +119,7 @@ impl ApplyWorker {
             create::write_effect(self.ident.cluster_id, &record.change, rows);
             Ok(())
         });
-        if self.parts.damage.or_damage(birth.region.id, "bootstrap a region", written).is_none() {
+        if self.parts.error_handler.or_fail_peer(birth.region.id, "bootstrap a region", written).is_none() {
             return;
         }
         let region = Arc::clone(&birth.region);

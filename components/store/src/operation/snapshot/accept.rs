@@ -93,7 +93,7 @@ pub(in crate::operation) fn accept_snapshot(
 ) {
     let Some(received) = take_received(peer) else { return };
     assert_eq!(received.header.position, meta.position, "Raft accepts the snapshot that was stepped in");
-    if shared.damage.or_fatal("flush before a snapshot", shared.kv.flush()).is_none() {
+    if shared.error_handler.or_fatal("flush before a snapshot", shared.kv.flush()).is_none() {
         return;
     }
     let replaced_range = peer.region().map(|region| region.range.clone());

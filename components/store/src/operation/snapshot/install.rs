@@ -17,7 +17,7 @@ use crate::{
     size::SizeEstimate,
 };
 
-/// The end of the name of a file that a record names only if it has pairs. Such a file is damaged if it is empty.
+/// The end of the name of a file that a record names only if it has pairs. Such a file is corrupt if it is empty.
 pub(super) const WITH_PAIRS: &str = "-pairs";
 
 impl ApplyWorker {
@@ -36,7 +36,7 @@ impl ApplyWorker {
         }
         let kv = &*self.parts.kv;
         let written = write_record(kv, &record, |rows| write_effect(kv, &record.change, rows));
-        if self.parts.damage.or_damage(region_id, "install a snapshot", written).is_none() {
+        if self.parts.error_handler.or_fail_peer(region_id, "install a snapshot", written).is_none() {
             return;
         }
         for EndedPeer { region_id, .. } in ended {

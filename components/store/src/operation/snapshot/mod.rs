@@ -44,9 +44,9 @@ use super::{Context, Host, Peers};
 use crate::{
     background::Background,
     config::Config,
-    damage::Damage,
     directory::RegionDirectory,
     disk::reclaim::Reclaiming,
+    error_handler::ErrorHandler,
     health::state::own::OwnHealth,
     ledger::Ledger,
     mail::{SnapshotMail, SnapshotStage},
@@ -62,7 +62,7 @@ parts! {
     background: Background,
     clock: dyn Clock,
     config: Config,
-    damage: Damage,
+    error_handler: ErrorHandler,
     health: OwnHealth,
     kv: dyn KvEngine,
     ledger: Ledger,
@@ -151,7 +151,7 @@ impl SnapshotWorker {
 
     fn delete_files(&self, files: &[String]) {
         for file in files {
-            self.parts.damage.or_fatal("delete a snapshot's file", self.parts.kv.stage_delete(file));
+            self.parts.error_handler.or_fatal("delete a snapshot's file", self.parts.kv.stage_delete(file));
         }
     }
 

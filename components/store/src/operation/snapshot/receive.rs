@@ -236,7 +236,7 @@ impl SnapshotWorker {
             if !error.is_limit() {
                 // The engine refuses all writes from now on: a store that went on would acknowledge entries that it
                 // cannot apply.
-                self.parts.damage.end_store("stage a snapshot", &error);
+                self.parts.error_handler.end_store("stage a snapshot", &error);
             }
             self.cancel(key);
             return self.ack(from, chunk.id, SnapshotStatus::Refused(error.to_string()));

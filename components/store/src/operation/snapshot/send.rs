@@ -163,7 +163,7 @@ impl SnapshotWorker {
             }
             Ok(None) => self.report(wanted.region_id, wanted.to, SnapshotOutcome::Failed),
             Err(error) => {
-                self.parts.damage.note(wanted.region_id, &error);
+                self.parts.error_handler.note(wanted.region_id, &error);
                 self.report(wanted.region_id, wanted.to, SnapshotOutcome::Failed);
             }
         }
@@ -324,7 +324,7 @@ impl SnapshotWorker {
             }
             Err(error) => {
                 if let SourceError::Rows(error) = &error {
-                    self.parts.damage.note(sending.header.region.id, error);
+                    self.parts.error_handler.note(sending.header.region.id, error);
                 }
                 self.fail(id, &error.to_string());
                 None

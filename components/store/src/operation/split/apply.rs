@@ -39,7 +39,7 @@ impl ApplyWorker {
         }
         let kv = &*self.parts.kv;
         let written = write_record(kv, &record, |rows| write_effect(kv, &record.change, rows));
-        if self.parts.damage.or_damage(parent, "split a region", written).is_none() {
+        if self.parts.error_handler.or_fail_peer(parent, "split a region", written).is_none() {
             return;
         }
         let count = births.len() + 1;

@@ -387,7 +387,7 @@ impl Cluster {
         (&self.stores[&id].store, &self.stores[&id].clock, &self.time)
     }
 
-    /// Returns a store's disk and its KV engine, for a test that damages them.
+    /// Returns a store's disk and its KV engine, for a test that corrupts them.
     pub(crate) fn disk(&self, id: StoreId) -> (&MemDisk, &dyn KvEngine) {
         (&self.stores[&id].disk, &*self.stores[&id].kv)
     }

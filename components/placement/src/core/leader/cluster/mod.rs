@@ -5,7 +5,7 @@
 //! never changes a row in place: it adds the new row to a transaction.
 
 pub(super) mod changes;
-mod damage;
+mod corruption;
 pub(super) mod goals;
 mod load;
 mod merges;

@@ -24,7 +24,7 @@ impl Cluster {
                 && !self.reported.is_suspected(store_id)
                 && !down.contains(&id),
             is_current: !pending.contains(&id),
-            is_whole: !self.reported.damage.contains(region.id, id),
+            is_whole: !self.reported.corruption.contains(region.id, id),
         };
         ReplicaSet { peers: &region.peers, is_disputed: false, facts }
     }

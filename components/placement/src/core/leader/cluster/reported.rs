@@ -15,7 +15,7 @@ use types::{
     RegionRoute, RegionSize, StoreId, StoreLoad, StoreRecord, StoreStatus, Term, WallTime,
 };
 
-use super::{Cluster, damage::DamageReports, load::Loads};
+use super::{Cluster, corruption::CorruptionReports, load::Loads};
 use crate::core::{
     api::{
         OperationState, OperationStatus, may_lead,
@@ -63,7 +63,7 @@ pub(crate) struct ReportedState {
     pub(crate) cleared_moves: BTreeSet<u64>,
     pub(crate) loads: Loads,
     pub(crate) moves: RecentMoves,
-    pub(crate) damage: DamageReports,
+    pub(crate) corruption: CorruptionReports,
 }
 
 /// The state of a store by its last report.

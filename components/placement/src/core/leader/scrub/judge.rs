@@ -17,7 +17,7 @@ pub(super) enum Judgement {
     Split(Vec<Vec<PeerId>>),
 }
 
-/// Compares digests. A peer that has copied rows since all replicas were last equal is no witness: it may have copied the damage.
+/// Compares digests. A peer that has copied rows since all replicas were last equal is no witness: it may have copied the corruption.
 pub(super) fn judge(region: &Region, digests: &[Digest], before: Verified) -> Judgement {
     let mut groups: BTreeMap<u64, Vec<&Digest>> = BTreeMap::new();
     digests.iter().for_each(|digest| groups.entry(digest.hash).or_default().push(digest));

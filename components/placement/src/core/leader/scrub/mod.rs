@@ -8,7 +8,7 @@
 //! - A peer is convicted when it is outvoted twice in a row. Any other difference is an alarm, and nothing is deleted.
 //! - Copying never ends a dispute.
 
-mod damage;
+mod corruption;
 mod judge;
 mod moves;
 mod verdict;
@@ -39,7 +39,7 @@ use crate::core::{
 /// The scrub during one event: its state, and the parts of the placement leader that it uses.
 pub(super) struct Scrubber<'a> {
     pub(super) scrubs: &'a mut Scrubs,
-    /// The scrub changes only the reported damage, and the moves that it has cleared.
+    /// The scrub changes only the reported corruption, and the moves that it has cleared.
     pub(super) cluster: &'a mut Cluster,
     pub(super) outbox: &'a mut Outbox,
     pub(super) timers: &'a mut Timers,
@@ -55,7 +55,7 @@ pub(super) struct Scrubs {
     suspects: BTreeMap<RegionId, PeerId>,
     /// Those that were outvoted twice, until they are removed.
     convicted: BTreeMap<RegionId, PeerId>,
-    /// The damaged peers beside which another replica has since been read whole.
+    /// The corrupt peers beside which another replica has since been read whole.
     spare: BTreeSet<PeerId>,
     /// The peers of each disputed region at its last comparison, and those that took part.
     disputes: BTreeMap<RegionId, (Epoch, Vec<PeerId>)>,
@@ -75,7 +75,7 @@ pub(super) struct Scrubs {
 #[derive(Debug)]
 struct Run {
     region: Region,
-    /// The peers that take part: all, unless one is damaged or a move cannot wait for it.
+    /// The peers that take part: all, unless one is corrupt or a move cannot wait for it.
     members: Vec<PeerId>,
     command: DigestCommand,
     deadline: Instant,
@@ -114,11 +114,11 @@ impl Scrubs {
         self.wanted.insert(region_id);
     }
 
-    /// Returns the damaged peers, with `true` for those that the scheduler may remove.
+    /// Returns the corrupt peers, with `true` for those that the scheduler may remove.
     pub(super) fn removable_peers(&self, cluster: &Cluster) -> BTreeMap<PeerId, bool> {
         cluster
             .reported
-            .damage
+            .corruption
             .peers()
             .map(|it| (it.peer_id, it.is_quarantined && self.spare.contains(&it.peer_id)))
             .collect()
@@ -275,7 +275,7 @@ impl Scrubber<'_> {
         let Some(region) = self.cluster.find_region(region_id) else { return };
         let silent = region.peers.iter().find(|peer| !self.cluster.is_live(peer.store_id));
         let unknown = |id| (Verdict::Unknown, format!("store {id} has not reported for a while"));
-        match self.verdict_on_damage(region).or_else(|| silent.map(|peer| unknown(peer.store_id))) {
+        match self.verdict_on_corruption(region).or_else(|| silent.map(|peer| unknown(peer.store_id))) {
             Some((verdict, text)) => self.tell(region_id, WallTime(u64::MAX), verdict, text),
             None => drop(self.begin_run(region_id, true, txn)),
         }

@@ -65,7 +65,7 @@ impl Scrubber<'_> {
         weight.clamp(1, MOVE_SCRUBS_PER_STORE_MAX / 2)
     }
 
-    /// Returns whether equal rows suffice for a move. Damage that a cache hides does not reach a new replica, so a move that
+    /// Returns whether equal rows suffice for a move. Corruption that a cache hides does not reach a new replica, so a move that
     /// writes one for each that it drops leaves no fewer intact ones.
     pub(super) fn may_skip_files(&self, operation_id: u64, region: &Region, members: &[PeerId]) -> bool {
         let goal = self.cluster.operations.find(operation_id).map_or(&[][..], |it| it.goal.peers());

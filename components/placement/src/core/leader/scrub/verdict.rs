@@ -13,6 +13,17 @@ use crate::core::{
     state::rows::{Row, Verified},
 };
 
+/// Returns a verdict's label in the metrics.
+fn label_of(verdict: Verdict) -> &'static str {
+    match verdict {
+        Verdict::Pending => "pending",
+        Verdict::Sound => "sound",
+        Verdict::Corrupt => "damaged",
+        Verdict::Disputed => "disputed",
+        Verdict::Unknown => "unknown",
+    }
+}
+
 impl Scrubber<'_> {
     /// Returns whether a comparison has ended.
     pub(super) fn end_run(&mut self, run: &Run, txn: &mut Transaction) -> bool {
@@ -29,9 +40,9 @@ impl Scrubber<'_> {
             .unwrap_or_default();
         let mut peers = region.peers.iter().filter(|peer| members.contains(&peer.id));
         let missing = peers.find(|peer| most.iter().all(|digest| digest.peer_id != peer.id));
-        let has_damaged = members.iter().any(|id| self.cluster.reported.damage.contains(region.id, *id));
-        let (verdict, text) = match (self.verdict_on_damage(region).filter(|_| has_damaged), missing) {
-            (Some(damaged), _) => damaged,
+        let has_corrupt = members.iter().any(|id| self.cluster.reported.corruption.contains(region.id, *id));
+        let (verdict, text) = match (self.verdict_on_corruption(region).filter(|_| has_corrupt), missing) {
+            (Some(corrupt), _) => corrupt,
             (None, Some(_)) if self.has_move_waited_enough(run, most) => self.compare(run, most, txn),
             (None, Some(_)) if self.cluster.now.monotonic < *deadline => return false,
             // A store that cannot send a digest must not keep the others from proving their replicas.
@@ -47,8 +58,7 @@ impl Scrubber<'_> {
             (None, None) => self.compare(run, most, txn),
         };
         if verdict != Verdict::Pending {
-            metrics::counter!(names::PLACEMENT_SCRUBS, "verdict" => format!("{verdict:?}").to_lowercase())
-                .increment(1);
+            metrics::counter!(names::PLACEMENT_SCRUBS, "verdict" => label_of(verdict)).increment(1);
             self.tell(region.id, command.began, verdict, text);
         }
         true
@@ -66,7 +76,7 @@ impl Scrubber<'_> {
         let is_decided = scrubs
             .convicted
             .get(&region.id)
-            .is_some_and(|id| self.cluster.reported.damage.contains(region.id, *id));
+            .is_some_and(|id| self.cluster.reported.corruption.contains(region.id, *id));
         let judgement =
             judge(region, digests, Verified { is_disputed: before.is_disputed && !is_decided, ..before });
         let row = if judgement == Judgement::Equal {
@@ -132,7 +142,7 @@ impl Scrubber<'_> {
                     digests.iter().map(|it| it.peer_id).filter(|id| *id != peer_id).collect();
                 let (odd, others) = (stores(&[peer_id]), stores(&others));
                 (
-                    Verdict::Damaged,
+                    Verdict::Corrupt,
                     format!("its replica on {odd} differs from those on {others}, and is being replaced"),
                 )
             }
@@ -156,13 +166,13 @@ impl Scrubber<'_> {
     }
 
     /// Returns the verdict on a region with a peer that its store has reported.
-    pub(super) fn verdict_on_damage(&self, region: &Region) -> Option<(Verdict, String)> {
-        let store_id = *self.cluster.reported.damage.stores_of(region).first()?;
+    pub(super) fn verdict_on_corruption(&self, region: &Region) -> Option<(Verdict, String)> {
+        let store_id = *self.cluster.reported.corruption.stores_of(region).first()?;
         let is_undecided = self.cluster.verified_of(region.id).is_disputed
             && !self.scrubs.convicted.contains_key(&region.id);
         Some(match self.cluster.may_quarantine(region, store_id) && !is_undecided {
             true => (
-                Verdict::Damaged,
+                Verdict::Corrupt,
                 format!("its replica on store {store_id} is corrupt, and is being replaced"),
             ),
             false => (

@@ -25,7 +25,7 @@
 //!   names a group.
 //! - Pins: a change may end with `for 5s` or `for ever`. `pin 2 split copies for ever` pins a region as it is.
 //! - Other calls: `drain b`, `undrain b`, `forget b`, `balance on`, `replace-after 300s`, `session-life 60s`, `copies 5`,
-//!   `scrub-every 60s`, `merge-after 10s`. [`Cluster::scrub`] has the commands about damage.
+//!   `scrub-every 60s`, `merge-after 10s`. [`Cluster::scrub`] has the commands about corruption.
 //! - `repeat 20 work 1s, regions 1` shows only output that changes. `quietly` before a command shows only a refusal.
 //! - [`Cluster::show`] has the questions.
 

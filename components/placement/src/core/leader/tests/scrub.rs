@@ -1,6 +1,6 @@
-//! The replicas on the stores of a script: their damage, their digests, and their quarantines.
+//! The replicas on the stores of a script: their corruption, their digests, and their quarantines.
 
-use types::{DamagedPeer, Digest, Index};
+use types::{CorruptPeer, Digest, Index};
 
 use super::{
     cluster::Cluster,
@@ -16,8 +16,8 @@ use crate::core::api::{
 pub(super) struct Disks {
     /// The hashes of the peers whose rows have changed unnoticed.
     hashes: BTreeMap<PeerId, u64>,
-    /// The peers whose stores know of damage, with `true` for those in quarantine.
-    damaged: BTreeMap<PeerId, bool>,
+    /// The peers whose stores know of corruption, with `true` for those in quarantine.
+    corrupt: BTreeMap<PeerId, bool>,
     /// The peers that have copied their rows, each with its first digest since.
     copied: BTreeMap<PeerId, WallTime>,
     digests: Vec<(StoreId, Digest)>,
@@ -36,18 +36,18 @@ impl Disks {
             .extract_if(.., |(id, _)| *id == report.record.id)
             .map(|(_, digest)| digest)
             .collect();
-        let damaged = regions.values().filter_map(|region| {
+        let corrupt = regions.values().filter_map(|region| {
             let peer_id = region.find_peer_on(report.record.id)?.id;
-            Some(DamagedPeer { region_id: region.id, peer_id, is_quarantined: *self.damaged.get(&peer_id)? })
+            Some(CorruptPeer { region_id: region.id, peer_id, is_quarantined: *self.corrupt.get(&peer_id)? })
         });
-        StoreReport { damaged_peers: damaged.collect(), ..report }
+        StoreReport { corrupt_peers: corrupt.collect(), ..report }
     }
 }
 
 impl Cluster {
-    /// Runs a command about damage. `None`: it is another one.
+    /// Runs a command about corruption. `None`: it is another one.
     ///
-    /// - `rot 2 b 7` gives a replica that hash, `unreadable 2 b` lets its store find damage, and `copied 2 b` lets it take a snapshot.
+    /// - `rot 2 b 7` gives a replica that hash, `unreadable 2 b` lets its store find corruption, and `copied 2 b` lets it take a snapshot.
     /// - `compare` finishes the comparisons that were ordered, as those before moves, without a change of the time.
     /// - `mute b c` names all stores that send no digests.
     /// - `verify 2` works until there is a verdict. `verified` shows the age of each region's last sound comparison.
@@ -61,7 +61,7 @@ impl Cluster {
                 let peer_id = self.peer_id(region_id(id), self.store_id(name));
                 match *verb {
                     "rot" => drop(self.disks.hashes.insert(peer_id, hash[0].parse().unwrap())),
-                    "unreadable" => drop(self.disks.damaged.insert(peer_id, false)),
+                    "unreadable" => drop(self.disks.corrupt.insert(peer_id, false)),
                     _ => drop(self.disks.copied.insert(peer_id, WallTime(0))),
                 }
             }
@@ -82,7 +82,7 @@ impl Cluster {
         let orders = self.bench.pushes.iter_mut().flat_map(|(_, push)| push.orders.drain(..));
         for order in orders {
             match order {
-                Order::Quarantine(_, peer_id) => drop(self.disks.damaged.insert(peer_id, true)),
+                Order::Quarantine(_, peer_id) => drop(self.disks.corrupt.insert(peer_id, true)),
                 Order::Dispute(_) => {}
                 Order::Split(..) => panic!("no store has load"),
                 Order::Digest(region_id, command) => {

@@ -17,7 +17,7 @@
 //!   that is overloaded has been so for long, unless the view has the word `sudden`. After `lasted 70` the regions above have been
 //!   busy for only 70 s.
 //! - `unconfirmed`: the stores' bytes have only just begun to differ.
-//! - `damaged 702 803q`: the peers of region 7 on store 2 and of region 8 on store 3 are damaged, and the second is in quarantine.
+//! - `damaged 702 803q`: the peers of region 7 on store 2 and of region 8 on store 3 are corrupt, and the second is in quarantine.
 //! - `why` shows the reasons.
 
 use types::{ClusterSettings, Epoch, KeyRange, PeerId, PeerIdentity, PeerRole, StoreRecord};
@@ -108,7 +108,7 @@ fn set(word: &str, rest: &str, view: &mut ClusterView<'_>) {
         "unconfirmed" => view.are_bytes_unconfirmed = true,
         "trim" => view.is_trimming = true,
         "damaged" => {
-            view.damaged.extend(words.iter().map(|word| (PeerId(number(word)), word.ends_with('q'))))
+            view.corrupt.extend(words.iter().map(|word| (PeerId(number(word)), word.ends_with('q'))))
         }
         "busy" => {
             let spread = match words.get(3).copied() {

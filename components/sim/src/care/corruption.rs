@@ -1,4 +1,4 @@
-//! Damage of single values, and the truth about each replica. A wrong value stands only under a key that no client checks.
+//! Corruption of single values, and the truth about each replica. A wrong value stands only under a key that no client checks.
 
 use std::{ops::ControlFlow, sync::Arc, time::Duration};
 
@@ -59,7 +59,7 @@ pub(super) fn are_equally_wrong(world: &World, region: &Region) -> bool {
     all.iter().all(|rows| *rows == all[0])
 }
 
-/// Damages a value in some replicas of a region, and leaves one voter right.
+/// Corrupts a value in some replicas of a region, and leaves one voter right.
 pub(crate) fn inflict(world: &mut World, rng: &mut Rng, region_id: RegionId, kind: Truth) {
     let Some((region, mut hosts)) = find_correct(world, region_id) else { return };
     rng.shuffle(&mut hosts);
@@ -73,7 +73,7 @@ pub(crate) fn inflict(world: &mut World, rng: &mut Rng, region_id: RegionId, kin
         } else {
             [UNREADABLE, right].concat()
         };
-        if world.damage(host, key, &row) {
+        if world.corrupt(host, key, &row) {
             world.note_corrupt(host, &region.range);
             world.has_had_wrong_value |= kind == Truth::Wrong;
         }
@@ -87,7 +87,7 @@ pub(crate) fn cause_quarantine(world: &mut World, region_id: RegionId, host: Hos
         && hosts.contains(&host)
         && let Some((leader, _)) = world.leader_of(region_id)
         && let Some((key, right)) = rows(world, host, &region).pop()
-        && world.damage(host, &key, &[UNREADABLE, &right].concat())
+        && world.corrupt(host, &key, &[UNREADABLE, &right].concat())
     {
         world.note_corrupt(host, &region.range);
         world.call(Site::Operator, leader, failing_swap(region_id, key, "never written".into()));
@@ -103,7 +103,7 @@ pub(crate) fn failing_swap(region_id: RegionId, key: Bytes, expected: Bytes) -> 
     )
 }
 
-/// Returns a region with the machines of its correct voters, if these can repair damage.
+/// Returns a region with the machines of its correct voters, if these can repair corruption.
 fn find_correct(world: &World, region_id: RegionId) -> Option<(Arc<Region>, Vec<HostId>)> {
     let census = Census::of(world);
     let region = census.regions().into_iter().find(|region| region.id == region_id)?;
@@ -114,18 +114,18 @@ fn find_correct(world: &World, region_id: RegionId) -> Option<(Arc<Region>, Vec<
     });
     let hosts: Vec<_> = voters.iter().filter_map(|peer| world.host_of(peer.store_id)).collect();
     let is_up = |host: &HostId| world.store(*host).is_some();
-    // Without a flush, a crash could bring back damage that a client has overwritten.
+    // Without a flush, a crash could bring back corruption that a client has overwritten.
     let flush = |host: &HostId| world.idle_data(*host).is_some_and(|kv| kv.flush().is_ok());
     (world.leader_of(region_id).is_some() && hosts.iter().all(is_up) && hosts.iter().all(flush))
         .then_some((region, hosts))
 }
 
-/// Makes the rows of a region readable again, and restarts the stores that have met the damage.
+/// Makes the rows of a region readable again, and restarts the stores that have met the corruption.
 pub(super) fn undo(world: &mut World, region: &Region) {
     for replica in Census::of(world).replicas().filter(|it| share_keys(&it.region, region)) {
         for (key, row) in rows(world, replica.host, &replica.region) {
             if let Some(right) = row.strip_prefix(UNREADABLE) {
-                world.damage(replica.host, &key, right);
+                world.corrupt(replica.host, &key, right);
             }
         }
         if replica.is_reported {

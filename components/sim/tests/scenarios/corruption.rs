@@ -31,7 +31,7 @@ fn the_scrub_finds_a_wrong_value_and_only_that_replica_is_replaced() -> Result<(
             Vec::from_iter(scene.world.store(host).expect("it runs").regions().iter().map(|it| it.peer.id))
         };
         let before = peers(&scene);
-        assert!(scene.world.damage(host, &unused, b"\0wrong"));
+        assert!(scene.world.corrupt(host, &unused, b"\0wrong"));
         reach(&mut scene, 40, |scene| has_row(scene, host, &unused, &[b"\0", &unused[..]].concat()))?;
         assert_eq!(peers(&scene).iter().filter(|id| !before.contains(id)).count(), 1, "seed {seed}");
         recover(&mut scene)?;
@@ -40,7 +40,7 @@ fn the_scrub_finds_a_wrong_value_and_only_that_replica_is_replaced() -> Result<(
     Ok(())
 }
 
-/// Reads, swaps, snapshots, splits and merges meet the damage.
+/// Reads, swaps, snapshots, splits and merges meet the corruption.
 #[test]
 fn unreadable_values_are_repaired_under_random_faults() -> Result<(), Violation> {
     let mut replaced_count = 0;
@@ -54,12 +54,12 @@ fn unreadable_values_are_repaired_under_random_faults() -> Result<(), Violation>
         scene.plan.begin(&mut scene.world);
         let host = HostId(1);
         for number in 0..12 {
-            scene.world.damage(host, &key(number), UNREADABLE);
+            scene.world.corrupt(host, &key(number), UNREADABLE);
             pass(&mut scene, Duration::from_secs(2))?;
         }
         scene.plan.end();
         let is_sound = |scene: &Scene| {
-            scene.world.store(host).is_some_and(|store| store.damaged_peers().is_empty())
+            scene.world.store(host).is_some_and(|store| store.corrupt_peers().is_empty())
                 && !(0..12).any(|number| has_row(scene, host, &key(number), UNREADABLE))
         };
         scene.world.mend_all();

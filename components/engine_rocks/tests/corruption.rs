@@ -1,4 +1,4 @@
-//! Damaged folders that the engines refuse to open, and unfinished writes that they accept.
+//! Corrupt folders that the engines refuse to open, and unfinished writes that they accept.
 #![allow(
     clippy::unwrap_used,
     clippy::cast_possible_truncation,
@@ -56,7 +56,7 @@ fn log_files(folder: &Path) -> Vec<PathBuf> {
     paths
 }
 
-/// Copies a folder, so that the copy can be damaged.
+/// Copies a folder, so that the copy can be corrupted.
 fn copy(folder: &Path) -> TempDir {
     let target = tempfile::tempdir().unwrap();
     let files = fs::read_dir(folder).unwrap().map(Result::unwrap);
@@ -173,9 +173,9 @@ fn a_flipped_bit_is_refused_or_harmless() {
     let near_records = (0..200).chain(32_700..bytes.len());
     for at in near_records.chain((200..32_700).step_by(3_000)) {
         let copy = copy(folder.path());
-        let mut damaged = bytes.clone();
-        damaged[at] ^= 1 << (at % 8);
-        fs::write(copy.path().join(path.file_name().unwrap()), damaged).unwrap();
+        let mut corrupt = bytes.clone();
+        corrupt[at] ^= 1 << (at % 8);
+        fs::write(copy.path().join(path.file_name().unwrap()), corrupt).unwrap();
         match RocksLog::open(copy.path(), &options()) {
             Ok(log) => {
                 assert_eq!(read(&log), entries, "byte {at} was flipped, and entries vanished without a word")
@@ -313,7 +313,7 @@ fn a_folder_in_use_is_refused() {
 }
 
 #[test]
-fn damage_in_files_of_the_kv_is_an_error() {
+fn corruption_in_files_of_the_kv_is_an_error() {
     let folder = tempfile::tempdir().unwrap();
     let kv = RocksKv::open(folder.path(), &options()).unwrap();
     let mut batch = engine::KvBatch::new();

@@ -6,9 +6,9 @@ use proptest::{
     sample::{Index, select},
 };
 
-/// Returns a strategy for damaged encodings. Random bytes alone fail at a decoder's first check, so most cases are valid
+/// Returns a strategy for corrupt encodings. Random bytes alone fail at a decoder's first check, so most cases are valid
 /// encodings with a few bytes replaced, or the beginning of one and the end of another.
-pub fn damaged(valid: impl Strategy<Value = Vec<u8>> + 'static) -> impl Strategy<Value = Vec<u8>> {
+pub fn corrupted(valid: impl Strategy<Value = Vec<u8>> + 'static) -> impl Strategy<Value = Vec<u8>> {
     let valid = valid.boxed();
     let byte = prop_oneof![any::<u8>(), select(&[0, 1, 2, 3, 0x7f, 0xff][..])];
     let replaced = (valid.clone(), vec((any::<Index>(), byte), 1..4)).prop_map(|(mut bytes, changes)| {

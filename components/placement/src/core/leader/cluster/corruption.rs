@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use types::{DamagedPeer, PeerId, PeerRole, Region, RegionId, Soundness, StoreId};
+use types::{CorruptPeer, PeerId, PeerRole, Region, RegionId, Soundness, StoreId};
 
 use super::Cluster;
 use crate::core::{
@@ -19,21 +19,21 @@ use crate::core::{
 
 /// The corrupt replicas, by the last report of each store.
 #[derive(Debug, Default)]
-pub(crate) struct DamageReports(BTreeMap<RegionId, BTreeMap<StoreId, DamagedPeer>>);
+pub(crate) struct CorruptionReports(BTreeMap<RegionId, BTreeMap<StoreId, CorruptPeer>>);
 
-impl DamageReports {
+impl CorruptionReports {
     /// Replaces the peers that a store has named.
-    pub(crate) fn set(&mut self, from: StoreId, damaged: Vec<DamagedPeer>) {
+    pub(crate) fn set(&mut self, from: StoreId, corrupt: Vec<CorruptPeer>) {
         self.0.retain(|_, peers| {
             peers.remove(&from);
             !peers.is_empty()
         });
-        for peer in damaged {
+        for peer in corrupt {
             self.0.entry(peer.region_id).or_default().insert(from, peer);
         }
     }
 
-    pub(crate) fn peers(&self) -> impl Iterator<Item = &DamagedPeer> {
+    pub(crate) fn peers(&self) -> impl Iterator<Item = &CorruptPeer> {
         self.0.values().flat_map(BTreeMap::values)
     }
 
@@ -45,7 +45,7 @@ impl DamageReports {
         self.ids_in(region_id).any(|id| id == peer_id)
     }
 
-    /// Returns the stores on which a region has a damaged peer.
+    /// Returns the stores on which a region has a corrupt peer.
     pub(crate) fn stores_of(&self, region: &Region) -> Vec<StoreId> {
         let known = self.0.get(&region.id).into_iter().flatten();
         known
@@ -66,9 +66,9 @@ impl Cluster {
 
     pub(crate) fn soundness_of(&self, region: &Region) -> Soundness {
         let row = self.verified_of(region.id);
-        let stores = self.reported.damage.stores_of(region).into_iter();
-        let damaged_peers = stores.filter_map(|id| region.find_peer_on(id)).map(|peer| peer.id).collect();
-        Soundness { verified: row.at, is_disputed: row.is_disputed, damaged_peers }
+        let stores = self.reported.corruption.stores_of(region).into_iter();
+        let corrupt_peers = stores.filter_map(|id| region.find_peer_on(id)).map(|peer| peer.id).collect();
+        Soundness { verified: row.at, is_disputed: row.is_disputed, corrupt_peers }
     }
 
     /// Returns whether a region goes on with the peer on a store in quarantine, where it keeps its vote.

@@ -1,4 +1,4 @@
-//! Damage of one region is reported with that region. A failure of the whole disk is not called damage.
+//! Corruption of one region is reported with that region. A failure of the whole disk is not called corruption.
 
 use std::{
     panic::{AssertUnwindSafe, catch_unwind},
@@ -43,7 +43,7 @@ fn spoil(cluster: &Cluster, key: &[u8]) {
 /// Returns the regions of the errors that `action` logs.
 fn reported(action: impl FnOnce()) -> Vec<RegionId> {
     let region_of = |line: &String| {
-        assert!(line.contains("store::damage"), "one module reports all damage: {line}");
+        assert!(line.contains("store::error_handler"), "one module reports all corruption: {line}");
         let id = line.split(' ').find_map(|word| word.strip_prefix("region=")?.parse().ok());
         RegionId(id.expect("the line has a region"))
     };
@@ -62,7 +62,7 @@ pub(crate) fn ended(action: impl FnOnce()) -> (Vec<RegionId>, String) {
     (regions, reason)
 }
 
-/// Asserts that `action` ends a store for damage of a region, with a reason that goes on with `cause`.
+/// Asserts that `action` ends a store for corruption of a region, with a reason that goes on with `cause`.
 fn assert_ends(region_id: RegionId, cause: &str, action: impl FnOnce()) {
     let (regions, reason) = ended(action);
     assert_eq!(regions, [region_id], "{reason}");
@@ -173,7 +173,7 @@ fn a_failed_write_ends_the_store_and_blames_no_region() {
 }
 
 #[test]
-fn a_failed_write_of_a_split_is_no_damage() {
+fn a_failed_write_of_a_split_is_no_corruption() {
     let mut cluster = Cluster::with_stores(1);
     // The applier writes when it reaches the command. The write that fails is the next one, behind the record.
     let appliers = ["apply-0", "apply-1"];

@@ -1,4 +1,4 @@
-//! Damage of a chosen value in the files of a store.
+//! Corruption of a chosen value in the files of a store.
 
 use std::{fs, os::unix::fs::FileExt};
 

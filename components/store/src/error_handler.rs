@@ -1,13 +1,13 @@
-//! Damage of one region, and failures of the store as a whole (decision 0007).
+//! Corruption of one region, and failures of the store as a whole (decision 0007).
 //!
-//! Damage outside a quarantine passes through [`Damage::report`], which knows the region and decides what follows. A failed write or
+//! Corruption outside a quarantine passes through [`ErrorHandler::report`], which knows the region and decides what follows. A failed write or
 //! fsync, a full disk and a lack of file descriptors belong to no region, and end the store. Only this file holds the
 //! [`Fatal`] port, and `cargo tidy` lists the actions that may fail without a region.
 //!
 //! # Caveats
 //!
-//! A peer that cannot apply an entry or read its log goes into quarantine ([`crate::isolate`]). Damage that stops the record
-//! of an operation ends the store. Damage that the start finds is an [`OpenError`](crate::OpenError), and a survey for a
+//! A peer that cannot apply an entry or read its log goes into quarantine ([`crate::isolate`]). Corruption that stops the record
+//! of an operation ends the store. Corruption that the start finds is an [`OpenError`](crate::OpenError), and a survey for a
 //! recovery returns its error to the operator.
 
 use std::{
@@ -19,16 +19,16 @@ use std::{
 use engine::DiskAction;
 use parking_lot::Mutex;
 use telemetry::names;
-use types::{DamagedPeer, PeerId, RegionId};
+use types::{CorruptPeer, PeerId, RegionId};
 
-use crate::limits::DAMAGE_ERRORS_MAX;
+use crate::limits::CORRUPTION_ERRORS_MAX;
 
 /// Called once when the store has to stop; the process ends.
 pub type Fatal = Arc<dyn Fn(&str) + Send + Sync>;
 
-/// The damage that this run of the store has met.
-pub(crate) struct Damage {
-    /// The regions whose peers are damaged, with `true` for those in quarantine.
+/// The corruption that this run of the store has met, and the port that ends the store.
+pub(crate) struct ErrorHandler {
+    /// The regions whose peers are corrupt, with `true` for those in quarantine.
     regions: Mutex<BTreeMap<RegionId, bool>>,
     /// The first errors of the engine that have shown it.
     errors: Mutex<BTreeSet<String>>,
@@ -37,7 +37,7 @@ pub(crate) struct Damage {
     fatal: Fatal,
 }
 
-/// The way in which a region's damage shows.
+/// The way in which a region's corruption shows.
 #[derive(Clone, Copy)]
 pub(crate) enum Cause<'a> {
     /// The peer lacks a row or an entry without which it cannot reach the state of the other peers. The store ends.
@@ -51,29 +51,34 @@ pub(crate) enum Cause<'a> {
     Diverged { leader: PeerId, is_kept: bool },
 }
 
-impl Damage {
-    pub(crate) fn new(fatal: Fatal) -> Damage {
-        Damage { regions: Mutex::default(), errors: Mutex::default(), diverged: Mutex::default(), fatal }
+impl ErrorHandler {
+    pub(crate) fn new(fatal: Fatal) -> ErrorHandler {
+        ErrorHandler {
+            regions: Mutex::default(),
+            errors: Mutex::default(),
+            diverged: Mutex::default(),
+            fatal,
+        }
     }
 
-    /// Logs the damage of a region, and does what its cause demands.
+    /// Logs the corruption of a region, and does what its cause demands.
     pub(crate) fn report(&self, region_id: RegionId, cause: Cause<'_>) {
         let region = region_id.0;
-        let damaged = || format!("the data of region {region} on this store is corrupt");
+        let corrupt = || format!("the data of region {region} on this store is corrupt");
         match cause {
             Cause::Peer { doing, error } => {
-                tracing::error!(region, doing, %error, "{}", damaged());
-                (self.fatal)(&format!("{}: {doing}: {error}", damaged()));
+                tracing::error!(region, doing, %error, "{}", corrupt());
+                (self.fatal)(&format!("{}: {doing}: {error}", corrupt()));
             }
             Cause::Read(error) => {
                 metrics::counter!(names::KV_DAMAGED_READS).increment(1);
                 self.keep_error(error);
                 if let Entry::Vacant(place) = self.regions.lock().entry(region_id) {
                     place.insert(false);
-                    tracing::error!(region, %error, "{}", damaged());
+                    tracing::error!(region, %error, "{}", corrupt());
                 }
             }
-            Cause::Past { doing, error } => tracing::error!(region, doing, %error, "{}", damaged()),
+            Cause::Past { doing, error } => tracing::error!(region, doing, %error, "{}", corrupt()),
             Cause::Diverged { leader, is_kept } => {
                 let is_new = self.diverged.lock().insert(region_id, is_kept).is_none();
                 metrics::counter!(names::RAFT_LOGS_DIVERGED).increment(u64::from(is_new));
@@ -91,18 +96,18 @@ impl Damage {
         }
     }
 
-    /// Reports the failure of a read, if it shows damage. Returns whether it does.
+    /// Reports the failure of a read, if it shows corruption. Returns whether it does.
     pub(crate) fn note(&self, region_id: RegionId, error: &kv::Error) -> bool {
-        let is_damage = is_kv_damage(error);
-        if is_damage {
+        let is_corruption = is_kv_corruption(error);
+        if is_corruption {
             self.report(region_id, Cause::Read(error));
         }
-        is_damage
+        is_corruption
     }
 
-    /// Returns whether a peer is damaged. One in quarantine counts: the leaders of a merge go by the other region's peer on their
+    /// Returns whether a peer is corrupt. One in quarantine counts: the leaders of a merge go by the other region's peer on their
     /// own store, and would wait for it for ever.
-    pub(crate) fn is_found(&self) -> bool {
+    pub(crate) fn has_corruption(&self) -> bool {
         !self.regions.lock().is_empty()
     }
 
@@ -117,7 +122,7 @@ impl Damage {
 
     pub(crate) fn keep_error(&self, error: &dyn Display) {
         let mut errors = self.errors.lock();
-        if errors.len() < DAMAGE_ERRORS_MAX {
+        if errors.len() < CORRUPTION_ERRORS_MAX {
             errors.insert(error.to_string());
         }
     }
@@ -126,7 +131,7 @@ impl Damage {
         self.errors.lock().iter().cloned().collect()
     }
 
-    pub(crate) fn peers(&self, peer_of: impl Fn(RegionId) -> Option<PeerId>) -> Vec<DamagedPeer> {
+    pub(crate) fn peers(&self, peer_of: impl Fn(RegionId) -> Option<PeerId>) -> Vec<CorruptPeer> {
         let [mut regions, diverged] = [&self.regions, &self.diverged].map(|regions| {
             let mut regions = regions.lock();
             // A long read may fail after its peer has ended.
@@ -137,7 +142,7 @@ impl Damage {
             regions.entry(region_id).or_insert(false);
         }
         let describe = |(region_id, is_quarantined)| {
-            Some(DamagedPeer { region_id, peer_id: peer_of(region_id)?, is_quarantined })
+            Some(CorruptPeer { region_id, peer_id: peer_of(region_id)?, is_quarantined })
         };
         regions.into_iter().filter_map(describe).collect()
     }
@@ -160,7 +165,7 @@ impl Damage {
     }
 
     /// Unwraps an engine's result that a region's peer needs to go on.
-    pub(crate) fn or_damage<T>(
+    pub(crate) fn or_fail_peer<T>(
         &self,
         region_id: RegionId,
         doing: &str,
@@ -169,9 +174,9 @@ impl Damage {
         unless_failed(result, |error| self.fail_peer(region_id, doing, error))
     }
 
-    /// Takes an engine's error after which a region's peer cannot go on: damage, or else a failure of the store.
+    /// Takes an engine's error after which a region's peer cannot go on: corruption, or else a failure of the store.
     pub(crate) fn fail_peer(&self, region_id: RegionId, doing: &str, error: &engine::Error) {
-        if !is_damage(error) {
+        if !is_corruption(error) {
             return self.end_store(&format!("{doing} (region {region_id})"), error);
         }
         // A merge also reads the rows of its source.
@@ -202,7 +207,7 @@ fn unless_failed<T>(result: engine::Result<T>, fail: impl FnOnce(&engine::Error)
 }
 
 /// Returns whether stored data cannot be read. After a failure of any other action the whole engine is in doubt.
-pub(crate) fn is_damage(error: &engine::Error) -> bool {
+pub(crate) fn is_corruption(error: &engine::Error) -> bool {
     match error {
         engine::Error::Io { action, .. } | engine::Error::Corruption { action, .. } => {
             *action == DiskAction::Read
@@ -214,7 +219,7 @@ pub(crate) fn is_damage(error: &engine::Error) -> bool {
     }
 }
 
-/// Does the same as [`is_damage`] for an error of the state machine.
-pub(crate) fn is_kv_damage(error: &kv::Error) -> bool {
-    if let kv::Error::Engine(error) = error { is_damage(error) } else { !error.is_deterministic() }
+/// Does the same as [`is_corruption`] for an error of the state machine.
+pub(crate) fn is_kv_corruption(error: &kv::Error) -> bool {
+    if let kv::Error::Engine(error) = error { is_corruption(error) } else { !error.is_deterministic() }
 }

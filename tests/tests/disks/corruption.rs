@@ -55,22 +55,22 @@ fn flip(path: Option<&PathBuf>) -> Result<()> {
     Ok(file.write_all_at(&[byte[0] ^ 1], middle)?)
 }
 
-/// Damages a table, and works until the store has removed it. A compaction that has read the table already may delete it first.
-async fn damage_table(
+/// Corrupts a table, and works until the store has removed it. A compaction that has read the table already may delete it first.
+async fn corrupt_table(
     cluster: &Cluster,
     at: usize,
     is_oldest: bool,
     work: impl AsyncFn() -> Result<()>,
 ) -> Result<()> {
-    let mut damaged: Option<PathBuf> = None;
+    let mut corrupt: Option<PathBuf> = None;
     eventually("the store to find the damage", TIMEOUT, async || {
-        let is_gone = damaged.as_ref().is_none_or(|table| !table.exists());
+        let is_gone = corrupt.as_ref().is_none_or(|table| !table.exists());
         if cluster.log(at).contains("restarting the store to remove it") {
             return Ok(());
         } else if is_gone {
             let tables = files(cluster, at, "sst")?;
             let table = if is_oldest { tables.first() } else { tables.last() };
-            damaged = flip(table).map(|()| table.cloned())?;
+            corrupt = flip(table).map(|()| table.cloned())?;
         }
         work().await?;
         bail!("it has not")
@@ -122,7 +122,7 @@ async fn the_scrub_finds_bad_blocks_and_three_stores_repair_them_under_load() ->
     let load = Load::start(client.clone(), 2, 12);
     cluster.sheaf("setting set scrub_every 10s --yes", 0).await?;
     for at in [0, 1] {
-        damage_table(&cluster, at, at == 0, async || Ok(())).await?;
+        corrupt_table(&cluster, at, at == 0, async || Ok(())).await?;
         read_all(&client, key_count, 896).await?;
         await_soundness(&cluster).await?;
     }
@@ -136,7 +136,7 @@ async fn the_scrub_finds_bad_blocks_and_three_stores_repair_them_under_load() ->
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_store_goes_on_after_a_compaction_has_met_a_bad_block() -> Result<()> {
     let (cluster, client, key_count) = filled(3, 896).await?;
-    damage_table(&cluster, 2, true, async || write_all(&client, key_count, 896).await).await?;
+    corrupt_table(&cluster, 2, true, async || write_all(&client, key_count, 896).await).await?;
     await_soundness(&cluster).await?;
     read_all(&client, key_count, 896).await
 }
@@ -144,14 +144,14 @@ async fn a_store_goes_on_after_a_compaction_has_met_a_bad_block() -> Result<()> 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_read_meets_a_bad_blob_and_a_sound_replica_serves() -> Result<()> {
     let (mut cluster, client, key_count) = filled(3, 64 << 10).await?;
-    let damaged = cluster.leader_of(REGION).await?;
-    cluster.restart(damaged).await?;
+    let corrupt = cluster.leader_of(REGION).await?;
+    cluster.restart(corrupt).await?;
     for region in cluster.regions().await?.into_iter().filter_map(|view| view.region) {
-        cluster.transfer_leader(region.id, damaged).await?;
+        cluster.transfer_leader(region.id, corrupt).await?;
     }
-    flip(files(&cluster, damaged, "blob")?.first())?;
+    flip(files(&cluster, corrupt, "blob")?.first())?;
     read_all(&client, key_count, 64 << 10).await?;
-    await_log(&cluster, damaged, "is in quarantine until it is replaced").await?;
+    await_log(&cluster, corrupt, "is in quarantine until it is replaced").await?;
     await_soundness(&cluster).await
 }
 
@@ -165,8 +165,8 @@ async fn the_only_replica_is_never_given_up() -> Result<()> {
         said.contains("damaged").then_some(()).context(said)
     })
     .await?;
-    let damaged = cluster.json("region list --problem damaged", 0).await?;
-    let said = cluster.sheaf(&format!("region verify {}", damaged["regions"][0]["id"]), 11).await?.output;
+    let corrupt = cluster.json("region list --problem damaged", 0).await?;
+    let said = cluster.sheaf(&format!("region verify {}", corrupt["regions"][0]["id"]), 11).await?.output;
     ensure!(said.contains("no healthy majority is up") && !cluster.log(0).contains("quarantine"), "{said}");
     let mut read_count = 0;
     for number in 0..key_count {

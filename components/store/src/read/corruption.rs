@@ -3,11 +3,11 @@
 use types::{PeerRole, Region};
 
 use crate::{
-    damage::Damage,
     error::{Error, from_kv},
+    error_handler::ErrorHandler,
 };
 
-impl Damage {
+impl ErrorHandler {
     /// Notes the failure of a client's read, and returns its answer. The client retries if another replica can take over.
     pub(super) fn answer(&self, error: kv::Error, region: &Region) -> Error {
         let voter_count = region.peers.iter().filter(|peer| peer.role != PeerRole::Learner).count();
