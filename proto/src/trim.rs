@@ -25,9 +25,9 @@ pub const SPARE_BYTES: usize = 16 << 10;
 pub struct Trimmer {
     /// The first bytes of a field that may yet be kept or dropped.
     head: Vec<u8>,
-    /// The bytes of the present field that have not come ...
+    /// The bytes of the present field that have not come.
     missing_bytes: usize,
-    /// ... and whether they are dropped.
+    /// True if the present field is dropped.
     is_dropping: bool,
     used_spare_bytes: usize,
 }

@@ -77,10 +77,10 @@ pub const COLLECT_BYTES_MAX: usize = 256 << 10;
 /// The work for the locks, or the archived deletions, among one slice of a scan's versions, in the bytes of a [`crate::read::Budget`].
 pub const LOCK_SLICE_BYTES: usize = 256 << 10;
 
-/// A count of a region reads every large value up to these bytes, then every second one for as many bytes, and so on ...
+/// A count of a region reads every large value up to these bytes, then every second one for as many bytes, and so on.
 pub(crate) const SAMPLE_STEP_BYTES: u64 = 1 << 20;
 
-/// ... down to one of this many.
+/// A count of a region reads at least one of this many large values.
 pub(crate) const SAMPLE_GAP_MAX: u64 = 16;
 
 /// A step also has this many times the largest value so far, so that an outlier stands in for no others.

@@ -407,7 +407,7 @@ async fn lost_stores_degrade_a_cluster_and_then_take_its_majority() -> Result<()
     one.wait(&cluster, 1).await
 }
 
-/// Waits until the first store counts so many regions with few replicas, and without a majority. The placement group is one.
+/// Waits until the first store has the wanted counts of regions with few replicas, and without a majority. The placement group is one.
 async fn await_gauges(cluster: &Cluster, wanted: [f64; 2]) -> Result<()> {
     eventually("the gauges", END_TIMEOUT, async || {
         let counts = cluster.metrics(0, [FEW_COPIES, WITHOUT_MAJORITY]).await?;

@@ -184,7 +184,9 @@ async fn a_cluster_below_version_4_is_not_rolled_but_migrated_when_all_its_store
         cluster.spawn(0)?;
         ensure!(cluster.wait(0)?.code() == Some(REFUSED) && format_of(&cluster, 0)? == format);
         ensure!(cluster.log(0).contains(&format!("runs at cluster version {format}")), "{}", cluster.log(0));
-        replace(&mut cluster, &load, 0, old()?).await?;
+        cluster.install(0, &old()?);
+        cluster.resume(0).await?;
+        load.run_for(1_000).await?;
 
         if stops_midway {
             cluster.whole(3).await?;

@@ -408,7 +408,7 @@ fn a_removed_peer_ends_and_the_region_can_come_back_under_another_id() {
     };
     cluster.receive(third, FIRST, StoreMessage::Raft(envelope));
     assert!(!cluster.has_remains(third), "an old message brings nothing back");
-    // ... but its store can get a peer with another id, also after a restart.
+    // The removed peer's store can get a peer with another id, also after a restart.
     cluster.set_peers(FIRST, 3, &[(first_peer, FIRST), (2_001, second), (3_002, third)]);
     assert_eq!(cluster.put(FIRST, "a", "2"), Ok(Outcome::Done));
     cluster.advance(Duration::from_millis(200));
