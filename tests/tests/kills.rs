@@ -16,7 +16,8 @@ async fn no_request_fails_while_the_leaders_store_is_killed_paused_or_cut_off() 
     let mut cluster = Cluster::start(Options { has_wires: true, ..Options::default() }).await?;
     cluster.whole(3).await?;
     let load = Load::start(cluster.client().await?, CLIENTS, KEYS);
-    let faults: [fn(&mut Cluster, usize, bool) -> Result<()>; 3] = [
+    type SetFault = fn(&mut Cluster, usize, bool) -> Result<()>;
+    let faults: [SetFault; 3] = [
         |cluster, at, is_on| if is_on { cluster.kill(at) } else { cluster.spawn(at) },
         |cluster, at, is_on| cluster.signal(at, if is_on { Signal::STOP } else { Signal::CONT }),
         |cluster, at, is_on| cluster.set_cut_off(at, is_on),
