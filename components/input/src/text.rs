@@ -18,6 +18,8 @@ pub struct TextReader<R> {
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Stage {
+    /// Only empty lines have come.
+    Start,
     FirstLine,
     LaterLines,
     Malformed,
@@ -26,14 +28,14 @@ enum Stage {
 
 impl<R: BufRead> TextReader<R> {
     pub fn new(source: R) -> TextReader<R> {
-        TextReader { source, decoder: UTF_8.new_decoder(), stage: Stage::FirstLine }
+        TextReader { source, decoder: UTF_8.new_decoder(), stage: Stage::Start }
     }
 
     /// Returns the next piece, which may be empty. All text before a malformed byte comes before the error, whose kind is
     /// [`io::ErrorKind::InvalidData`].
     pub fn read(&mut self) -> io::Result<Option<String>> {
         match self.stage {
-            Stage::FirstLine | Stage::LaterLines => {}
+            Stage::Start | Stage::FirstLine | Stage::LaterLines => {}
             Stage::Malformed => return Err(io::Error::new(io::ErrorKind::InvalidData, OTHER_ENCODING)),
             Stage::Ended => return Ok(None),
         }
@@ -45,8 +47,14 @@ impl<R: BufRead> TextReader<R> {
         self.source.consume(len);
 
         // UTF-32, and UTF-16 without a mark, may decode as text full of zeros. Only later lines can have values with zeros.
+        let mut first = 0;
+        if self.stage == Stage::Start
+            && let Some(at) = piece.find(|it| !matches!(it, '\r' | '\n'))
+        {
+            (first, self.stage) = (at, Stage::FirstLine);
+        }
         if self.stage == Stage::FirstLine
-            && let Some(at) = piece.find(['\0', '\r', '\n'])
+            && let Some(at) = piece[first..].find(['\0', '\r', '\n']).map(|at| first + at)
         {
             self.stage = Stage::LaterLines;
             if piece[at..].starts_with('\0') {
@@ -116,6 +124,7 @@ mod tests {
             (b"\xff\xfea\0b".to_vec(), 1),
             (utf16(plain, u16::to_le_bytes), 1),
             (utf16(plain, u16::to_be_bytes), 1),
+            (utf16("\na,b\n", u16::to_le_bytes), 2),
             (utf32(plain, u32::to_le_bytes), 1),
             (utf32(marked, u32::to_le_bytes), 1),
             (utf32(marked, u32::to_be_bytes), 1),
