@@ -29,6 +29,8 @@ use crate::{
     wait::{Progress, WaitFlags, Waited},
 };
 
+const MIGRATE: &str = "stop all stores that have an older binary, and then start them with this one";
+
 /// The verbs of an upgrade.
 #[derive(clap::Subcommand)]
 pub enum Verb {
@@ -190,6 +192,12 @@ impl Versions {
         self.ids(|store| store.cluster_version_max < self.newest)
     }
 
+    /// Returns a store that runs at a version which migrated stores refuse.
+    fn find_unmigrated(&self) -> Option<u64> {
+        let oldest = ClusterVersion::OLDEST_RUNNING.0;
+        self.ids(|store| store.cluster_version.is_some_and(|it| it < oldest)).first().copied()
+    }
+
     fn can_roll_back(&self) -> bool {
         self.target < self.newest && self.stores.iter().all(|store| store.data_format <= self.active)
     }
@@ -201,6 +209,9 @@ impl Versions {
 
     /// Returns the reason why the newest version cannot become active, and the remedy.
     fn obstacle(&self) -> Option<(String, String)> {
+        if let Some(id) = self.find_unmigrated() {
+            return Some((format!("store {id} is not migrated"), MIGRATE.to_owned()));
+        }
         if let Some(id) = self.ids(|store| store.is_silent).first() {
             let remedy = format!("start store {id}. If it is gone permanently: sheaf store forget {id}");
             return Some((format!("store {id} is unresponsive"), remedy));
@@ -236,6 +247,9 @@ impl Versions {
 
     /// Returns the operator's next step. It names a store to restart only when no region is behind.
     fn next_step(&self, replicas: &Replicas) -> Option<String> {
+        if let Some(id) = self.find_unmigrated() {
+            return Some(format!("Store {id} is not migrated, and others are: {MIGRATE}."));
+        }
         if self.active == self.newest {
             return None;
         }

@@ -3,6 +3,7 @@
 use std::{
     collections::BTreeMap,
     fs,
+    net::TcpListener,
     path::{Path, PathBuf},
 };
 
@@ -41,6 +42,13 @@ async fn beside_a_running_old_store_nothing_is_migrated_and_no_new_store_joins()
     // It is the last release, whose cluster was never finalized.
     let old =
         Hello { cluster_id, store_id: 3, cluster_version: 3, cluster_version_max: 4, ..Hello::default() };
+    // At first it is paused: the kernel accepts connections, and nobody answers.
+    let paused = TcpListener::bind(&cluster.addresses()[2])?;
+    cluster.spawn(0)?;
+    ensure!(
+        cluster.wait(0)?.code() == Some(REFUSED) && cluster.log(0).contains("listens but does not answer")
+    );
+    drop(paused);
     let _old_store = squat(&cluster, "none", old).await?;
     let refusal = format!("the store at {} runs at cluster version 3", cluster.addresses()[2]);
     for at in [0, cluster.prepare_store()?] {
