@@ -137,9 +137,7 @@ pub(crate) fn to_ours(theirs: eraftpb::Message, last_index: Index, chains: &Chai
         MessageType::MsgAppendResponse => {
             MessageBody::AppendAccepted { match_index: Index(theirs.index), echo }
         }
-        MessageType::MsgHeartbeat => {
-            MessageBody::Heartbeat { commit: Index(theirs.commit), echo }
-        }
+        MessageType::MsgHeartbeat => MessageBody::Heartbeat { commit: Index(theirs.commit), echo },
         MessageType::MsgHeartbeatResponse => {
             MessageBody::HeartbeatResponse { echo: read_echo(&theirs.context), last_index }
         }
