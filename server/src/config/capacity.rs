@@ -13,14 +13,14 @@ const MEMORY_BYTES_ASSUMED: u64 = 2_048 * MIB;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Capacity {
     pub(super) cores: u64,
-    pub(super) memory_bytes: u64,
+    pub(crate) memory_bytes: u64,
     /// The limit to which the process can raise its open files.
     pub(super) open_files: u64,
 }
 
 impl Capacity {
     /// Returns the resources of this process, within the limits of its container.
-    pub(super) fn find() -> Capacity {
+    pub(crate) fn find() -> Capacity {
         Capacity {
             // The standard library looks at the affinity, and at the quota of the control group.
             cores: std::thread::available_parallelism().map_or(1, |count| count.get() as u64),

@@ -3,6 +3,7 @@
 mod bootstrap;
 mod duplicate;
 mod events;
+mod exec;
 mod files;
 mod greet;
 mod migrate;
@@ -27,6 +28,7 @@ use tokio::{
 };
 use transport::Credentials;
 
+pub(crate) use self::exec::keep_free_pages;
 use crate::{
     access,
     config::{Settings, misspelt_variables},

@@ -3,9 +3,7 @@
 
 use std::{
     env,
-    os::unix::process::CommandExt,
-    path::{Path, PathBuf},
-    process::Command,
+    path::Path,
     sync::OnceLock,
     time::{Duration, Instant},
 };
@@ -81,13 +79,7 @@ pub(super) fn due_errors(store: &Store, kv_path: &Path) -> Option<String> {
 pub(super) fn restart(errors: &str) {
     tracing::error!(error = errors, "a data file is corrupt: restarting the store to remove it");
     spool::flush_all();
-    // An upgrade may have replaced the file of the program.
-    let program = env::current_exe()
-        .ok()
-        .filter(|path| path.exists())
-        .unwrap_or_else(|| PathBuf::from("/proc/self/exe"));
-    let error =
-        Command::new(program).args(env::args_os().skip(1)).env(VARIABLE, errors.replace('\0', " ")).exec();
+    let error = super::exec::with(VARIABLE, &errors.replace('\0', " "));
     tracing::error!(%error, "this store cannot restart itself");
 }
 
