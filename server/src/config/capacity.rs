@@ -49,7 +49,8 @@ impl Capacity {
         // The rest is for regions and connections, and for the page cache, which holds blocks compressed.
         let cache = (memory_bytes / 8).max((memory_bytes.saturating_sub(ledger + 16 * memtable)) * 2 / 5);
         [
-            ("runtime_threads", threads(4, 2)),
+            // Tokio wakes a second thread for most events, which two cores have no time to run.
+            ("runtime_threads", threads(4, if cores > 2 { 2 } else { 1 })),
             ("raft_workers", threads(4, 1)),
             ("apply_workers", threads(8, 1)),
             ("read_workers", threads(4, 1)),
