@@ -169,9 +169,7 @@ impl Caller {
         self.advance(Duration::from_secs(20), |caller| {
             let has_three = |region_id| {
                 let leader = caller.world.leader_of(region_id).and_then(|(_, status)| status.region);
-                leader.is_some_and(|region| {
-                    region.configuration().voters.len() == 3 && !region.configuration().is_joint()
-                })
+                leader.is_some_and(|region| region.configuration().voters.len() == 3 && !region.is_joint())
             };
             caller.world.stores().len() == 4 && has_three(RegionId::PLACEMENT) && has_three(RegionId::FIRST)
         });

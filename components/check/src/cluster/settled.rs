@@ -40,7 +40,7 @@ fn check_region<'a>(peers: &BTreeMap<StoreId, &'a PeerStatus>) -> Result<&'a Reg
         return Err(unserved(format!("peers {} and {} both lead", leader.peer_id, other.peer_id)));
     }
     let region = leader.descriptor.as_ref().ok_or_else(|| unserved("its leader has no data".to_owned()))?;
-    ensure(!region.configuration().is_joint(), Invariant::Served, || {
+    ensure(!region.is_joint(), Invariant::Served, || {
         format!("its configuration is joint: {:?}", region.peers)
     })?;
     for (store_id, peer) in peers {

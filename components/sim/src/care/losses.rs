@@ -58,7 +58,7 @@ impl Losses {
     /// Takes the regions with operations, for which placement was asked at the last look.
     pub(super) fn on_operations(&mut self, operated: &[RegionId]) {
         for (region, _) in &self.regions {
-            if !region.configuration().is_joint() && !operated.contains(&region.id) {
+            if !region.is_joint() && !operated.contains(&region.id) {
                 self.idle_at.insert(region.id, self.looked_at);
             }
         }

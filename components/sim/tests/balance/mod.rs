@@ -187,7 +187,7 @@ impl Cluster {
     }
 
     fn has_three_voters(&self, region_count: usize) -> bool {
-        let is_whole = |region: &Region| region.peers.len() == 3 && !region.configuration().is_joint();
+        let is_whole = |region: &Region| region.peers.len() == 3 && !region.is_joint();
         let group = self.leader(RegionId::PLACEMENT).and_then(|status| status.region);
         let regions = self.descriptors();
         group.is_some_and(|group| is_whole(&group))

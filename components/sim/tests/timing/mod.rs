@@ -85,7 +85,7 @@ fn is_bootstrapped(world: &World) -> bool {
     [RegionId::PLACEMENT, RegionId::FIRST].into_iter().all(|region_id| {
         let region = world.leader_of(region_id).and_then(|(_, status)| status.region);
         region.is_some_and(|region| {
-            region.configuration().voters.len() == world.hosts().count() && !region.configuration().is_joint()
+            region.configuration().voters.len() == world.hosts().count() && !region.is_joint()
         })
     })
 }

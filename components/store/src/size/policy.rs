@@ -34,7 +34,7 @@ impl Counting {
         term: Term,
         limit: RegionSize,
     ) -> bool {
-        if self.is_running || region.id == RegionId::PLACEMENT || region.configuration().is_joint() {
+        if self.is_running || region.id == RegionId::PLACEMENT || region.is_joint() {
             return false;
         }
         let is_split_due =

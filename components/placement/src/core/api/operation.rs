@@ -88,7 +88,7 @@ impl Operation {
             "the region has no known leader"
         } else if self.goal.has_peers_of(region) {
             "leadership is being handed over"
-        } else if region.configuration().is_joint() {
+        } else if region.is_joint() {
             switching
         } else if self.goal.peers().iter().any(|peer| region.find_peer(peer.id).is_none()) {
             "new replicas are being added"

@@ -70,7 +70,7 @@ fn spread_region(
 ) -> Option<Change> {
     let mut voters = voters_of(region);
     voters.sort_unstable();
-    if settled.contains(&voters) || region.configuration().is_joint() {
+    if settled.contains(&voters) || region.is_joint() {
         return None;
     }
     let Some((from, to)) = find_move(view, region, pinned, &voters) else {

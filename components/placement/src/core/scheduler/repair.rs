@@ -98,7 +98,7 @@ fn goal_or_note(
     view: &mut ClusterView<'_>,
     stuck: &mut BTreeMap<StoreId, Stuck>,
 ) -> Option<Change> {
-    let goal = if region.configuration().is_joint() {
+    let goal = if region.is_joint() {
         Ok(None)
     } else if let Some(change) = heal(region, troubled, view) {
         Ok(Some(change))

@@ -30,7 +30,7 @@ pub(in crate::operation) fn check(
         }
         (MergeStep::Freeze { epoch, .. }, None) => {
             check_epoch(*epoch)?;
-            if region.configuration().is_joint() {
+            if region.is_joint() {
                 return Err(Error::Refused("the region's replicas are being changed".to_owned()));
             }
             Ok(())
@@ -63,7 +63,7 @@ fn check_neighbours(target: &Region, source: &Region) -> Result<()> {
     if !target.is_left_of(source) {
         return Err(Error::Invalid(format!("region {} does not begin where region {} ends", ids.1, ids.0)));
     }
-    if target.configuration().is_joint() || source.configuration().is_joint() {
+    if target.is_joint() || source.is_joint() {
         return Err(Error::Refused("the replicas of one of the regions are being changed".to_owned()));
     }
     if !target.has_stores_of(source) {

@@ -35,7 +35,7 @@ pub(in crate::operation) fn check(split: &Split, region: &Region) -> Result<()> 
     if split.epoch != region.epoch {
         return Err(Error::EpochNotMatch { current: vec![region.clone()] });
     }
-    if region.configuration().is_joint() {
+    if region.is_joint() {
         return Err(Error::Refused("the region's replicas are being changed".to_owned()));
     }
     if split.children.is_empty() {

@@ -156,5 +156,5 @@ impl Cluster {
 }
 
 pub(crate) fn is_joint(region: &Region) -> bool {
-    region.configuration().is_joint()
+    region.is_joint()
 }

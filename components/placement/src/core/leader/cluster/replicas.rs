@@ -90,7 +90,6 @@ impl Cluster {
                 self.reported.time_without_progress(self.now, operation.id) >= OBJECTION_WAIT
             }
         };
-        (is_final && !region.configuration().is_joint())
-            .then(|| (OperationState::Failed, objection.to_string()))
+        (is_final && !region.is_joint()).then(|| (OperationState::Failed, objection.to_string()))
     }
 }

@@ -302,7 +302,7 @@ impl Scrubber<'_> {
             (operation_id.is_some() || scrubs.room() > 0)
                 && !scrubs.runs.contains_key(&region_id)
                 && !txn.changes_region(region_id)
-                && !region.configuration().is_joint()
+                && !region.is_joint()
         };
         let Some(region) = self.cluster.find_region(region_id).filter(is_free).cloned() else { return false };
         let since = scrubs.asked.get(&region_id).map(|(_, answer)| answer.since).unwrap_or_default();
