@@ -26,6 +26,7 @@ pub mod memcomparable;
 mod merge;
 mod pacer;
 mod pin;
+pub mod prefetch;
 mod random;
 mod range;
 mod range_map;

@@ -13,16 +13,18 @@ use engine::{KvBatch, KvOp};
 use foldhash::fast::RandomState;
 use hashbrown::{HashTable, hash_table::Entry};
 use rocksdb::WriteBatch;
+use types::prefetch::Prefetch;
+
+use super::head::{Head, head_of};
 
 /// The bytes that a write takes beside its key and value.
 const WRITE_OVERHEAD_BYTES: usize = 64;
 
+/// The distance at which the next pairs are prefetched, while pairs are copied in the order of their keys.
+const PAIRS_AHEAD_COUNT: usize = 8;
+
 /// The effect of a write on its key: a value, or `None` for a deletion.
 pub(super) type Written = Option<Bytes>;
-
-/// The first bytes of a key as numbers. A lower head means a lower key. Most comparisons end at the heads, and so neither call
-/// a function nor read the buffer.
-type Head = (u64, u64);
 
 /// Puts and deletes in the order of their arrival. A buffer only grows, so its length names a moment.
 #[derive(Default)]
@@ -43,7 +45,9 @@ impl Buffer {
     pub(super) fn successor(&self) -> Buffer {
         Buffer {
             writes: self.writes.successor(),
+            previous: Vec::with_capacity(self.len()),
             last: HashTable::with_capacity(self.last.len()),
+            unsorted: Vec::with_capacity(self.last.len()),
             ..Buffer::default()
         }
     }
@@ -61,13 +65,13 @@ impl Buffer {
         let Buffer { writes, previous, last, hasher, unsorted, sorted } = self;
         writes.append(batch);
         let key_at = |place: &usize| pair_at(writes, *place).0;
-        for place in previous.len()..writes.len() {
+        let places = previous.len()..writes.len();
+        let hashes = Vec::from_iter(places.clone().map(|place| hasher.hash_one(key_at(&place))));
+        // The earlier writes of these keys have left the processor's cache.
+        hashes.iter().filter_map(|hash| last.find(*hash, |_| true)).for_each(|at| (&key_at(at)).prefetch(0));
+        for (place, hash) in places.zip(hashes) {
             let key = key_at(&place);
-            match last.entry(
-                hasher.hash_one(key),
-                |other| key_at(other) == key,
-                |other| hasher.hash_one(key_at(other)),
-            ) {
+            match last.entry(hash, |other| key_at(other) == key, |other| hasher.hash_one(key_at(other))) {
                 Entry::Occupied(known) => previous.push(Some(std::mem::replace(known.into_mut(), place))),
                 Entry::Vacant(free) => {
                     free.insert(place);
@@ -122,7 +126,7 @@ impl Buffer {
     }
 
     pub(super) fn sort(&mut self) {
-        let new = self.in_key_order(self.unsorted.iter());
+        let new = self.in_key_order(self.unsorted.iter().copied());
         self.unsorted.clear();
         // A merge from the end by binary search, because few keys are new at most scans.
         let mut old_len = self.sorted.len();
@@ -144,11 +148,16 @@ impl Buffer {
 
     /// Returns the last write of each key, in the order of the keys.
     pub(super) fn to_rows(&self) -> WriteBatch {
-        let places = self.in_key_order(self.last.iter());
+        // In the order of their arrival, the keys are read without a wait for each.
+        let mut is_last = vec![true; self.len()];
+        self.previous.iter().flatten().for_each(|place| is_last[*place] = false);
+        let places = self.in_key_order((0..self.len()).filter(|place| is_last[*place]));
         let pairs = places.iter().map(|(_, place)| pair_at(&self.writes, *place));
         debug_assert!(pairs.clone().is_sorted_by(|left, right| left.0 < right.0), "a key has one last write");
         let mut rows = WriteBatch::with_capacity_bytes(self.size_bytes());
+        let mut ahead = pairs.clone().skip(PAIRS_AHEAD_COUNT);
         for (key, value) in pairs {
+            ahead.next().and_then(|(_, value)| value).prefetch(0);
             match value {
                 Some(value) => rows.put(key, value),
                 None => rows.delete(key),
@@ -157,8 +166,8 @@ impl Buffer {
         rows
     }
 
-    fn in_key_order<'a>(&self, places: impl Iterator<Item = &'a usize>) -> Vec<(Head, usize)> {
-        let mut places: Vec<_> = places.map(|place| (head_of(self.key_at(*place)), *place)).collect();
+    fn in_key_order(&self, places: impl Iterator<Item = usize>) -> Vec<(Head, usize)> {
+        let mut places: Vec<_> = places.map(|place| (head_of(self.key_at(place)), place)).collect();
         places.sort_unstable_by_key(|(head, _)| *head);
         for run in places.chunk_by_mut(|left, right| left.0 == right.0) {
             run.sort_by_cached_key(|(_, place)| self.key_at(*place));
@@ -169,13 +178,6 @@ impl Buffer {
     fn key_at(&self, place: usize) -> &[u8] {
         pair_at(&self.writes, place).0
     }
-}
-
-fn head_of(key: &[u8]) -> Head {
-    let padded = || std::array::from_fn(|at| key.get(at).copied().unwrap_or(0));
-    let bytes: [u8; 16] = key.first_chunk().copied().unwrap_or_else(padded);
-    let (halves, _) = bytes.as_chunks();
-    (u64::from_be_bytes(halves[0]), u64::from_be_bytes(halves[1]))
 }
 
 #[inline(always)]

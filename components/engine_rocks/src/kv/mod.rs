@@ -8,6 +8,7 @@
 
 mod buffer;
 mod empty;
+mod head;
 mod intake;
 mod layers;
 mod reclaim;
@@ -52,7 +53,7 @@ use crate::{
 };
 
 /// The number of buffers that fill a memtable. With fewer, sorted keys lie closer together, and the buffers take more memory.
-const BUFFERS_PER_MEMTABLE: usize = 32;
+const BUFFERS_PER_MEMTABLE: usize = 16;
 
 /// The KV engine of a store.
 ///

@@ -7,6 +7,8 @@
 
 use std::sync::Arc;
 
+use super::head::{Head, head_of};
+
 /// The most ranges of a set. A copy of the set takes some microseconds.
 const SPANS_MAX: usize = 1_024;
 /// The number of times that single keys may divide a range. Keys that fill a range again would leave countless small ones.
@@ -29,6 +31,8 @@ pub(super) struct Spans {
 #[derive(Clone, Debug)]
 struct Member {
     span: Arc<Span>,
+    /// Those of its start and its end. Every put looks its key up.
+    heads: [Head; 2],
     /// The count of insertions when it last grew.
     number: u64,
     cut_count: u8,
@@ -65,6 +69,12 @@ impl Span {
     }
 }
 
+impl Member {
+    fn new(span: Span, number: u64, cut_count: u8) -> Member {
+        Member { heads: [head_of(&span.start), head_of(&span.end)], span: Arc::new(span), number, cut_count }
+    }
+}
+
 impl Spans {
     pub(super) fn is_empty(&self) -> bool {
         self.members.is_empty()
@@ -84,8 +94,11 @@ impl Spans {
     }
 
     pub(super) fn contains(&self, key: &[u8]) -> bool {
-        let at = self.members.partition_point(|member| member.span.end.as_slice() <= key);
-        self.members.get(at).is_some_and(|member| member.span.contains(key))
+        let head = head_of(key);
+        let at = self.members.partition_point(|Member { span, heads: [_, end], .. }| {
+            end.cmp(&head).then_with(|| span.end.as_slice().cmp(key)).is_le()
+        });
+        self.members.get(at).is_some_and(|member| member.heads[0] <= head && member.span.contains(key))
     }
 
     pub(super) fn insert(&mut self, mut span: Span) {
@@ -99,7 +112,7 @@ impl Spans {
             span.end = span.end.max(joined.span.end.clone());
         }
         self.inserted_count += 1;
-        self.members.insert(from, Member { span: Arc::new(span), number: self.inserted_count, cut_count: 0 });
+        self.members.insert(from, Member::new(span, self.inserted_count, 0));
         self.forget_oldest();
     }
 
@@ -115,13 +128,9 @@ impl Spans {
 
     fn replace(&mut self, start: &[u8], end: &[u8], cut_count: u8) {
         let places = self.places(start, end);
-        let parts = |Member { span, number, cut_count: earlier_count }: &Member| {
+        let parts = |Member { span, number, cut_count: earlier_count, .. }: &Member| {
             let parts = [Span::new(&span.start, start), Span::new(end, &span.end)];
-            parts.map(|part| Member {
-                span: Arc::new(part),
-                number: *number,
-                cut_count: earlier_count + cut_count,
-            })
+            parts.map(|part| Member::new(part, *number, earlier_count + cut_count))
         };
         let parts = self.members[places.clone()].iter().flat_map(parts);
         let kept: Vec<_> = parts.filter(|part| !part.span.is_empty() && part.cut_count <= CUTS_MAX).collect();
