@@ -85,3 +85,5 @@ impl Configurations {
 fn spell(history: &[(Index, ConfigurationChange)]) -> Configuration {
     history.last().map(|(_, change)| change.configuration()).unwrap_or_default()
 }
+
+types::prefetch! { Configurations { history, in_force } }

@@ -81,3 +81,13 @@ pub(crate) const KEPT_ITEMS_MAX: usize = 4;
 
 /// Failed snapshots in a row that are repeated without a pause. Most refusals end within a second, when the receiver has applied a split.
 pub(crate) const QUICK_SNAPSHOT_RETRIES: u8 = 10;
+
+/// The most entries that a follower gathers before it hands them out. More would share the costs of a hand-over hardly better.
+pub(crate) const GATHERED_ENTRIES_MAX: u64 = 16;
+
+/// The most bytes in a follower's memory while it gathers entries. Larger entries are worth a hand-over each.
+pub(crate) const GATHERED_BYTES_MAX: usize = 16 << 10;
+
+/// The heartbeat intervals for which a quiet entry's commit index at least waits for an append to carry it. A message of its own costs
+/// a follower nearly as much as an entry, and ends its gathering.
+pub(crate) const COMMIT_STEP_HEARTBEATS: u32 = 2;

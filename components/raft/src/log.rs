@@ -311,3 +311,5 @@ impl Log {
         usize::try_from(index.since(self.base.index).saturating_sub(1)).unwrap_or(usize::MAX)
     }
 }
+
+types::prefetch! { Log { entries } }

@@ -7,8 +7,8 @@ use types::{Index, Instant, LogPosition, PeerId, Term};
 use crate::{
     Behaviour, Echo, Fortification, PeerStatus, Replication,
     limits::{
-        ANSWER_WAIT_HEARTBEATS, INFLIGHT_APPENDS_MAX, LAGGING_PAUSE_MAX, PROBE_BYTES_MAX,
-        QUICK_SNAPSHOT_RETRIES,
+        ANSWER_WAIT_HEARTBEATS, COMMIT_STEP_HEARTBEATS, INFLIGHT_APPENDS_MAX, LAGGING_PAUSE_MAX,
+        PROBE_BYTES_MAX, QUICK_SNAPSHOT_RETRIES,
     },
 };
 
@@ -259,13 +259,13 @@ impl Progress {
         }
     }
 
-    /// Returns the time at which a resting peer gets a commit index that no append has carried. It lies within one interval,
-    /// and on a grid, so that the messages of many groups travel together.
+    /// Returns the time at which a resting peer gets a commit index that no append has carried. It lies one to two steps ahead,
+    /// on a grid, so that the messages of many groups travel together.
     pub(crate) fn commit_due(&self, behaviour: &Behaviour, commit: Index) -> Instant {
         if !self.is_resting() || self.commit_sent >= commit.min(self.match_index) {
             return Instant::MAX;
         }
-        let step = (Instant::ZERO + behaviour.heartbeat_interval).0.div_ceil(2).max(1);
+        let step = (Instant::ZERO + behaviour.heartbeat_interval * COMMIT_STEP_HEARTBEATS).0.max(1);
         Instant((self.matched_at.0 / step + 2).saturating_mul(step))
     }
 
@@ -513,6 +513,11 @@ impl Progress {
 
 fn doubled(interval: Duration, count: u8) -> Duration {
     interval.saturating_mul(2_u32.saturating_pow(count.into())).min(LAGGING_PAUSE_MAX)
+}
+
+types::prefetch! {
+    Progress { inflight }
+    Inflight {}
 }
 
 #[cfg(test)]

@@ -20,9 +20,10 @@ use std::sync::{
     atomic::{AtomicBool, AtomicU64, Ordering},
 };
 
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
+use types::Entry;
 
-use crate::limits::{EXCESS_SIXTEENTHS, OTHERS_LEDGER_PART, SLICE_LEDGER_PART};
+use crate::limits::{EXCESS_SIXTEENTHS, GATHERED_BYTES_MAX, OTHERS_LEDGER_PART, SLICE_LEDGER_PART};
 
 /// The purpose of a reservation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -240,17 +241,25 @@ impl Ledger {
         Reservation { ledger: Arc::clone(self), account, bytes: 0 }
     }
 
-    /// Returns a copy of `payload` that holds a reservation for itself and `overhead_bytes`. A slice of a large frame
-    /// would keep the whole frame in memory.
+    /// Moves the payloads of entries into one copy, which holds a reservation for all of them. A slice of a large frame would keep
+    /// the whole frame in memory. Returns `false`, and changes nothing, if there is no room.
     #[must_use]
-    pub(crate) fn copy(
-        self: &Arc<Self>,
-        account: Account,
-        payload: &[u8],
-        overhead_bytes: usize,
-    ) -> Option<Bytes> {
-        let reservation = self.reserve(account, payload.len().saturating_add(overhead_bytes))?;
-        Some(reservation.hold(Bytes::copy_from_slice(payload)))
+    pub(crate) fn copy(self: &Arc<Self>, account: Account, entries: &mut [&mut Entry]) -> bool {
+        let Some(reservation) = self.reserve(account, entries.iter().map(|entry| entry.size_bytes()).sum())
+        else {
+            return false;
+        };
+        let mut block = Vec::with_capacity(entries.iter().map(|entry| entry.payload.len()).sum());
+        entries.iter().for_each(|entry| block.extend_from_slice(&entry.payload));
+        let (block, mut end) = (reservation.hold(block.into()), 0);
+        for Entry { payload, .. } in entries.iter_mut().map(|entry| &mut **entry) {
+            let len = std::mem::replace(payload, block.clone()).len();
+            end += len;
+            // An empty payload keeps the reservation only if it gets empty by advancing.
+            payload.truncate(end.max(1));
+            payload.advance(payload.len() - len);
+        }
+        true
     }
 
     /// Returns the bytes that are left for this purpose.
@@ -261,6 +270,12 @@ impl Ledger {
     /// Returns whether a quarter of the limit is in use: then groups keep no entries in memory that they can read back.
     pub(crate) fn is_tight(&self) -> bool {
         self.reserved_bytes() > self.limit_bytes / 4
+    }
+
+    /// Returns whether followers may keep committed entries for a later hand-over. They stop long before memory is tight.
+    pub(crate) fn has_room_to_gather(&self) -> bool {
+        self.account_bytes(Account::Received) <= GATHERED_BYTES_MAX
+            && self.reserved_bytes() <= self.limit_bytes / 8
     }
 
     /// Asks the raft workers for memory. Returns `true` for the first caller since they last freed some.
@@ -426,14 +441,30 @@ mod tests {
     #[test]
     fn a_payload_is_reserved_until_its_last_clone_and_slice_is_gone() {
         let ledger = Ledger::new(8_000);
-        let payload = ledger.copy(Account::Received, b"payload", 48).expect("there is room");
-        assert_eq!((&payload[..], ledger.reserved_bytes()), (&b"payload"[..], 55));
-        let (clone, slice) = (payload.clone(), payload.slice(2..4));
-        drop(payload);
-        drop(clone);
-        assert_eq!(ledger.reserved_bytes(), 55, "a slice keeps all of it in memory");
-        drop(slice);
-        assert_eq!(ledger.reserved_bytes(), 0);
+        let texts = ["", "payload", "", "next"];
+        let (index, term, chain) = Default::default();
+        let entry = |text: &'static str| Entry {
+            index,
+            term,
+            kind: types::EntryKind::Command,
+            payload: text.into(),
+            chain,
+        };
+        for kept in 0..texts.len() {
+            let mut entries = texts.map(entry);
+            assert!(ledger.copy(Account::Received, &mut entries.each_mut()));
+            assert_eq!(entries, texts.map(entry));
+            let payload = entries[kept].payload.clone();
+            let part = if payload.is_empty() { payload } else { { payload }.slice(2..4) };
+            drop(entries);
+            assert_eq!(
+                ledger.reserved_bytes(),
+                11 + 4 * Entry::OVERHEAD_BYTES as u64,
+                "a part keeps all in memory"
+            );
+            drop(part);
+            assert_eq!(ledger.reserved_bytes(), 0);
+        }
     }
 
     #[test]

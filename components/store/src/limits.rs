@@ -785,3 +785,13 @@ pub(crate) const HOLD_AFTER_START: Duration = Duration::from_mins(2);
 pub(crate) const HOLD_REPORTED_FOR: Duration = Duration::from_secs(10);
 /// The holds that a store tells apart. Further ones are joined, and so keep some rows for longer.
 pub(crate) const HOLDS_MAX: usize = 16;
+
+/// The most regions of a worker whose state stays in the processor's cache, so that prefetching it would only cost time.
+pub(crate) const CACHED_REGIONS_MAX: usize = 48;
+
+/// The most bytes of received entries with which a store's followers still gather committed ones. That is about 100,000 small
+/// entries, so after a failover the new leaders are ready in a fraction of a second.
+pub(crate) const GATHERED_BYTES_MAX: u64 = 12 << 20;
+
+/// The most bytes of received entries that share one allocation. The last of them keeps all of it in memory.
+pub(crate) const RECEIVED_BLOCK_BYTES: usize = 8 << 10;

@@ -13,7 +13,7 @@
 //! ```
 //!
 //! One bit is enough for the answer "it took effect": a swap that succeeded has found the value that its command expects. So
-//! each client has one row in a region, and each log entry with writes of the client replaces it once. Only a
+//! each client has one row in a region, and each run of log entries with writes of the client replaces it once. Only a
 //! compare-and-swap that found another value has a row of its own, with that value.
 //!
 //! A session expires when the region has not received a write of it for long. Client ids are timestamps of the cluster, so
@@ -38,7 +38,10 @@ use std::{collections::BTreeMap, ops::ControlFlow};
 
 use bytes::Bytes;
 use engine::{KvBatch, KvEngine};
-use types::{Command, KeyRange, Outcome, RegionId, SessionRefusal, SessionStamp, WallTime, txn::TxnOutcome};
+use types::{
+    Command, KeyRange, Outcome, RegionId, SessionRefusal, SessionStamp, WallTime, prefetch::Prefetch,
+    txn::TxnOutcome,
+};
 
 use self::window::Window;
 use crate::{
@@ -62,7 +65,7 @@ pub struct Sessions {
     forgotten_id: u64,
     /// No session has been idle since before this time, so a horizon up to it needs no search.
     swept_until: WallTime,
-    /// The clients whose rows the present entry changes.
+    /// The clients whose rows are still to be written.
     changed: Vec<u64>,
 }
 
@@ -229,8 +232,7 @@ impl Sessions {
         round.batch_mut().put(&[&key], &[&row::encode_answer(session.keep(sequence, answer))]);
     }
 
-    /// Ends a log entry with stamped commands: forgets the sessions that have been idle since before `horizon`, and writes
-    /// a row for each client with a write in the entry.
+    /// Ends a log entry with stamped commands: forgets the sessions that have been idle since before `horizon`.
     pub fn end_entry(&mut self, horizon: WallTime, round: &mut Round) {
         if horizon > self.swept_until {
             self.swept_until = horizon;
@@ -243,6 +245,10 @@ impl Sessions {
             let newest = *newest;
             self.forget(|last_write| last_write <= newest, round);
         }
+    }
+
+    /// Writes a row for each client with a write since the last call. The rows must be in the same batch as those writes.
+    pub fn write(&mut self, round: &mut Round) {
         for client_id in self.changed.drain(..) {
             let Some(session) = self.by_client.get_mut(&client_id) else { continue };
             session.is_changed = false;
@@ -380,3 +386,16 @@ fn effect_of(command: &Command) -> Outcome {
 fn delete_row(region_id: RegionId, client_id: u64, sequence: u64, round: &mut Round) {
     round.batch_mut().delete(&[&keys::session_key(region_id, SessionRow { client_id, sequence })]);
 }
+
+/// Most regions have one client with a session, or a few.
+impl Prefetch for Sessions {
+    #[inline]
+    fn prefetch(&self, depth: u8) {
+        if depth == 0 {
+            self.changed.prefetch(0);
+            self.by_client.values().next().into_iter().for_each(|session| session.prefetch(0));
+        }
+    }
+}
+
+types::prefetch! { Session {} }

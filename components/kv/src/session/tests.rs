@@ -141,6 +141,7 @@ fn run(seed: u64) {
         // The horizon goes back at times, as if another leader had another clock.
         let horizon = WallTime(clock - LIFE - random.below(200));
         sessions.end_entry(horizon, &mut round);
+        sessions.write(&mut round);
         engine.write(round.batch()).unwrap();
         round.clear();
         let loaded = Sessions::load(REGION_ID, engine.as_ref()).unwrap();
@@ -197,6 +198,7 @@ fn a_region_forgets_the_oldest_sessions_when_it_has_too_many() {
         sessions.apply(&stamp(began), &command, &scope(began), engine.as_ref(), &mut round).unwrap();
     }
     sessions.end_entry(WallTime(0), &mut round);
+    sessions.write(&mut round);
     assert_eq!(sessions.by_client.len(), SESSIONS_MAX - SESSIONS_MAX / 8);
     let mut repeated =
         |began| sessions.apply(&stamp(began), &command, &scope(count), engine.as_ref(), &mut round);
@@ -229,6 +231,7 @@ fn is_executed(
     )?;
     let is_executed = !round.batch().is_empty();
     sessions.end_entry(WallTime(clock.saturating_sub(LIFE)), &mut round);
+    sessions.write(&mut round);
     engine.write(round.batch())?;
     Ok(is_executed)
 }
@@ -293,6 +296,7 @@ fn new_sessions_are_taken_after_the_clocks_were_wrong() {
         |began| SessionStamp { client_id: client_id(began), sequence: 1, low_water_mark: 1, is_part: false };
     sessions.apply(&stamp(right), &command, &scope(ahead), engine.as_ref(), &mut round).unwrap();
     sessions.end_entry(WallTime(ahead + LIFE), &mut round);
+    sessions.write(&mut round);
     assert!(sessions.by_client.is_empty());
     let mut write = |began| {
         sessions.apply(&stamp(began), &command, &scope(ahead + 2 * LIFE), engine.as_ref(), &mut round)

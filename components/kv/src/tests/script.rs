@@ -208,6 +208,7 @@ impl Machine {
     fn write_round(&mut self) {
         if let Some(sessions) = &mut self.sessions {
             sessions.end_entry(std::mem::take(&mut self.horizon), &mut self.round);
+            sessions.write(&mut self.round);
         }
         self.engine.write(self.round.batch()).unwrap();
         self.round.clear();

@@ -49,6 +49,7 @@ impl RaftGroup {
             rejected_count: 0,
             has_diverged: false,
             is_applying: true,
+            is_gathering: false,
             forced: None,
         };
         if group.configurations.is_only_voter(group.options.id) {

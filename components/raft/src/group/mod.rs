@@ -37,8 +37,11 @@ use types::{
 
 use self::state::{ElectionClock, Forced, Outbox, Persistence, Retry, RoleState};
 use crate::{
-    Error, OwnOptions, PeerStatus, Result, Role, SnapshotOutcome, Status, configurations::Configurations,
-    log::Log, progress::Progress,
+    Error, OwnOptions, PeerStatus, Result, Role, SnapshotOutcome, Status,
+    configurations::Configurations,
+    limits::{GATHERED_BYTES_MAX, GATHERED_ENTRIES_MAX},
+    log::Log,
+    progress::Progress,
 };
 
 /// A reason to refuse a message. Refusals are counted and logged, never answered.
@@ -68,6 +71,8 @@ pub struct RaftGroup {
     has_diverged: bool,
     /// False once the state machine takes no more entries.
     is_applying: bool,
+    /// True while committed entries wait for later ones, to be handed out together.
+    is_gathering: bool,
     /// Set while this peer tries to lead without a quorum.
     forced: Option<Box<Forced>>,
 }
@@ -187,6 +192,23 @@ impl RaftGroup {
     /// acknowledges, which needs only its log.
     pub fn stop_applying(&mut self) {
         self.is_applying = false;
+    }
+
+    /// Lets committed entries wait until the next call, if `may_wait` and the group is a follower that has just received
+    /// commands. The caller repeats this call before each [`Ready`](crate::Ready) that follows an input
+    /// other than [`RaftGroup::on_persisted`] or [`RaftGroup::advance`].
+    ///
+    /// They wait only behind an entry that is not committed yet. So the leader owes another message, and no timer is needed.
+    pub fn gather_committed(&mut self, may_wait: bool) {
+        let last_index = self.log.last().index;
+        self.is_gathering = may_wait
+            && matches!(self.role, RoleState::Follower(_))
+            && self.log.has_unoffered()
+            && self.hard_state.commit < last_index
+            && self.handed_out >= self.log.base().index
+            && last_index.since(self.handed_out) <= GATHERED_ENTRIES_MAX
+            && self.log.bytes() <= GATHERED_BYTES_MAX
+            && self.log.in_memory(self.handed_out, last_index).all(|entry| entry.kind == EntryKind::Command);
     }
 
     /// Records that the log has been truncated: it now begins after `position`, which is applied and durable.
@@ -389,6 +411,8 @@ impl RaftGroup {
         true
     }
 }
+
+types::prefetch! { RaftGroup { role, log, configurations, persistence } }
 
 #[cfg(test)]
 mod tests {

@@ -108,8 +108,10 @@ impl RaftGroup {
     /// Returns the first and the last index that may be handed out now.
     fn committed_page(&self) -> Option<(Index, Index)> {
         let last = self.hard_state.commit.min(self.log.persisted());
-        let is_possible =
-            self.is_applying && self.handed_out < last && self.applied >= self.log.truncated().index;
+        let is_possible = self.is_applying
+            && !self.is_gathering
+            && self.handed_out < last
+            && self.applied >= self.log.truncated().index;
         is_possible.then_some((self.handed_out.next(), last))
     }
 

@@ -46,6 +46,8 @@ impl RaftGroup {
         if !configuration.is_voter(from) && !configuration.is_learner(from) {
             return Err("it is from outside the configuration");
         }
+        // The follower is about to wait for the commit index.
+        self.announce_commits();
         self.queue_read(now, Some(from), id);
         Ok(())
     }

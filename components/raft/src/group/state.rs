@@ -2,7 +2,7 @@
 
 use std::{collections::VecDeque, num::NonZeroU64, time::Duration};
 
-use types::{Configuration, HardState, Index, Instant, PeerId, Random, Term};
+use types::{Configuration, HardState, Index, Instant, PeerId, Random, Term, prefetch::Prefetch};
 
 use crate::{
     Echo, Fortification, Message, OwnOptions, PROMISE, ReadState, Ready, Role, SnapshotMeta,
@@ -573,4 +573,19 @@ impl ElectionClock {
         self.failed_rounds = 0;
         self.rearm(options, now);
     }
+}
+
+impl Prefetch for RoleState {
+    #[inline]
+    fn prefetch(&self, depth: u8) {
+        if let RoleState::Leader(leader) = self {
+            leader.prefetch(depth);
+        }
+    }
+}
+
+types::prefetch! {
+    Leader { progress }
+    Persistence { in_flight }
+    InFlightReady {}
 }

@@ -480,7 +480,8 @@ impl Cluster {
     fn after_input(&mut self, id: PeerId) {
         let wait = Duration::from_nanos(self.random() % (self.faults.ready_max.as_nanos() as u64 + 1));
         let host = self.hosts.get_mut(&id).expect("it exists");
-        let Some(group) = &host.group else { return };
+        let Some(group) = &mut host.group else { return };
+        group.gather_committed(true);
         group.check_invariants();
         if group.has_ready() && host.ready_at.is_none() {
             host.ready_at = Some(self.now + wait);

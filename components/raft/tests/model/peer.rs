@@ -251,8 +251,9 @@ impl Peer {
         write.messages
     }
 
-    /// Handles Readies until there is none. Committed entries are applied at once.
+    /// Handles Readies until there is none. Committed entries are applied at once, unless the group gathers them.
     pub(super) fn settle(&mut self, now: Instant) -> Vec<Message> {
+        self.group.gather_committed(true);
         let mut sent = Vec::new();
         let mut rounds = 0;
         while self.group.has_ready() {

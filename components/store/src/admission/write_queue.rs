@@ -197,3 +197,8 @@ impl WriteQueue {
         self.writes.drain(..).for_each(|write| write.responder.reply(Err(error.clone())));
     }
 }
+
+types::prefetch! {
+    WriteQueue { batches }
+    Batch {}
+}

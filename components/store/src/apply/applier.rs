@@ -135,7 +135,10 @@ impl Applier {
     }
 
     /// Applies committed entries. It stops when the round is full, and behind the command of a digest. Then it returns that
-    /// command and the other entries. An entry that fails leaves nothing in the round.
+    /// command and the other entries.
+    ///
+    /// Commands that nobody waits for form a run, which writes the rows of its sessions once. An entry that fails leaves
+    /// nothing of its run in the round.
     pub(crate) fn apply(
         &mut self,
         committed: CommittedEntries,
@@ -151,16 +154,23 @@ impl Applier {
         effects.dirty.insert(region_id);
         let mut proposals = committed.proposals.into_iter().peekable();
         let mut entries = committed.entries.into_iter();
+        let (mut state, mut written) = (self.state, round.batch().len());
         while let Some(entry) = entries.next() {
             effects.entry_count += 1;
             let proposal = proposals.next_if(|proposal| proposal.index == entry.index);
-            let (position, digest, state, written) =
-                (entry.position(), digest_of(&entry), self.state, round.batch().len());
+            let (position, digest) = (entry.position(), digest_of(&entry));
+            let is_silent = entry.kind == EntryKind::Command && proposal.is_none() && self.journal.is_none();
             let reached = self.apply_entry(entry, proposal, engine, round, effects).inspect_err(|_| {
                 self.state = state;
                 round.truncate(written);
             })?;
-            if reached.is_none() && digest.is_none() && !effects.is_full(round) {
+            let goes_on = reached.is_none() && digest.is_none() && !effects.is_full(round);
+            let next_kind = entries.as_slice().first().map(|next| next.kind);
+            if !(goes_on && is_silent && self.journal.is_none() && next_kind == Some(EntryKind::Command)) {
+                self.sessions.iter_mut().for_each(|sessions| sessions.write(round));
+                (state, written) = (self.state, round.batch().len());
+            }
+            if goes_on {
                 continue;
             }
             let rest =
@@ -473,3 +483,5 @@ impl Applier {
         self.waiting.take_if(|waiting| waiting.paused.is_none() && waiting.reads.is_empty());
     }
 }
+
+types::prefetch! { Applier { region, view, sessions, sizing } }

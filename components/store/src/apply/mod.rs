@@ -21,7 +21,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use actor::{Clock, Now, Worker, give_back};
 use engine::{KvEngine, StoreIdent};
 use kv::{RegionTime, rows::RegionRows};
-use types::{Digest, DigestCommand, Instant, RegionId, WallTime};
+use types::{Digest, DigestCommand, Instant, RegionId, WallTime, prefetch};
 use xxhash_rust::xxh3::Xxh3;
 
 pub(crate) use self::{
@@ -39,7 +39,7 @@ use crate::{
     isolate::Isolator,
     journal::{Journals, Waiter},
     ledger::Ledger,
-    limits::{ENGINE_SNAPSHOT_OVERDUE, TOKEN_LOOK_INTERVAL},
+    limits::{CACHED_REGIONS_MAX, ENGINE_SNAPSHOT_OVERDUE, TOKEN_LOOK_INTERVAL},
     load::Loads,
     mail::{AppliedNotice, ApplyMail, CommittedEntries, Hashing, JournalMail, OperationMail, RaftMail},
     ports::PlacementClient,
@@ -95,6 +95,7 @@ impl Worker for ApplyWorker {
     fn round(&mut self, now: Now, mail: &mut Vec<ApplyMail>) {
         self.now = now.monotonic;
         self.drop_idle_sessions(now.monotonic);
+        self.prefetch(mail);
         // 1. Every region's entries go into one batch.
         for mail in mail.drain(..) {
             self.on_mail(mail);
@@ -144,6 +145,15 @@ impl ApplyWorker {
             token_waits: TokenWaits::default(),
             lock_waits: Waits::default(),
             now: Instant::ZERO,
+        }
+    }
+
+    fn prefetch(&self, mail: &[ApplyMail]) {
+        if self.regions.len() > CACHED_REGIONS_MAX {
+            let commits =
+                mail.iter().filter_map(|mail| if let ApplyMail::Commit(it) = mail { Some(it) } else { None });
+            prefetch::all(commits.clone().filter_map(|it| self.regions.get(&it.region_id)).map(Box::as_ref));
+            prefetch::all(commits);
         }
     }
 

@@ -45,6 +45,10 @@ impl OpenSessions {
         Ok(&mut open.table)
     }
 
+    pub(super) fn write(&mut self, round: &mut kv::Round) {
+        self.table.write(round);
+    }
+
     pub(super) fn forgotten_id(&self) -> u64 {
         self.table.forgotten_id()
     }
@@ -76,3 +80,5 @@ impl Applier {
         self.sessions.is_some()
     }
 }
+
+types::prefetch! { OpenSessions { table } }

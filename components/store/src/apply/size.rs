@@ -175,3 +175,5 @@ impl ApplyWorker {
         self.parts.router.send_operation(region_id, OperationMail::oversized(version, keys));
     }
 }
+
+types::prefetch! { Sizing {} }

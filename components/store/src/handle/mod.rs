@@ -2,6 +2,7 @@
 
 mod cut;
 mod disk;
+mod entries;
 mod health;
 mod journal;
 mod restore;
@@ -17,15 +18,13 @@ use std::{
 use actor::Now;
 use bytes::Bytes;
 use engine::StoreIdent;
-use raft::MessageBody;
-use types::{ClusterVersion, Entry, EntryKind, Outcome, Region, RegionId, RegionSize, SizeEffect, StoreId};
+use types::{ClusterVersion, Outcome, Region, RegionId, RegionSize, SizeEffect, StoreId};
 
 use crate::{
     admission::{
         policy::{Overload, refuses_unseen},
         waiting::refuse_late,
     },
-    disk::codec,
     error::Error,
     health::state::{fitness::LeaderPreference, own::StoreCondition},
     ledger::{Account, Ledger},
@@ -34,7 +33,7 @@ use crate::{
         CollectorMail, DestroyStage, LivenessMail, OperationMail, RaftMail, SizeMail, SnapshotMail,
         Unreachable, UpkeepMail,
     },
-    message::{RaftEnvelope, SnapshotChunk, SnapshotMessage, StoreMessage},
+    message::{SnapshotChunk, SnapshotMessage, StoreMessage},
     request::{
         Proposal, ReadRequest, RequestContext, Responder,
         admin::{AdminRequest, Compaction, SplitKeys},
@@ -189,7 +188,7 @@ impl Store {
         let is_for_peer = |message: &mut StoreMessage| {
             message.sender() == Some(from)
                 && part.allows(message)
-                && message.envelope_mut().is_some_and(|envelope| self.take_in(envelope))
+                && message.envelope().is_some_and(entries::are_readable)
         };
         let mut barriers = Vec::new();
         for message in messages.extract_if(.., |message| !is_for_peer(message)) {
@@ -199,7 +198,7 @@ impl Store {
             }
             match message {
                 ref message if !part.allows(message) => {}
-                // `take_in` has refused it.
+                // Its entries cannot be read.
                 StoreMessage::Raft(_) => {}
                 StoreMessage::Heartbeat(heartbeat) => {
                     router.liveness.send_or_run(1, LivenessMail::Heartbeat { from, heartbeat })
@@ -226,6 +225,7 @@ impl Store {
             }
         }
         self.receive_barriers(from, barriers);
+        self.take_entries(&mut messages);
         // The ledger does not count spare capacity, so little of it may wait in a mailbox.
         if messages.len() < messages.capacity() / 4 {
             messages.shrink_to_fit();
@@ -246,37 +246,6 @@ impl Store {
             }
             None => metrics::counter!(telemetry::names::SNAPSHOT_CHUNKS_IGNORED).increment(1),
         }
-    }
-
-    /// Reserves memory for the entries of an append. Entries for which there is none are refused, and not lost: the
-    /// leader repeats everything that is not acknowledged.
-    ///
-    /// An append with an entry that this store cannot decode is refused as well. If it were acknowledged and committed,
-    /// it would stop every store that applies it. Returns whether the message goes on to its peer.
-    fn take_in(&self, envelope: &mut RaftEnvelope) -> bool {
-        let MessageBody::Append { entries, .. } = &mut envelope.message.body else { return true };
-        let ledger = &self.inner.ledger;
-        for at in 0..entries.len() {
-            let entry = &mut entries[at];
-            if let Err(error) = check_entry(entry) {
-                metrics::counter!(telemetry::names::RAFT_MESSAGES_REFUSED, "reason" => "unreadable")
-                    .increment(1);
-                let (region_id, from) = (envelope.region_id, envelope.from.store_id);
-                tracing::warn!(region = %region_id, %from, index = %entry.index, %error, "refuse an entry that cannot be read");
-                return false;
-            }
-            let Some(payload) = ledger.copy(Account::Received, &entry.payload, Entry::OVERHEAD_BYTES) else {
-                metrics::counter!(telemetry::names::RAFT_MESSAGES_REFUSED, "reason" => "busy").increment(1);
-                if ledger.request_relief() {
-                    self.inner.router.broadcast_raft(|| RaftMail::Relieve);
-                }
-                // The rest is a valid append: a leader may send any number of entries.
-                entries.truncate(at);
-                return at > 0;
-            };
-            entry.payload = payload;
-        }
-        true
     }
 
     /// The transport could not deliver to a store. A refused reconnect is evidence that it is down.
@@ -476,14 +445,5 @@ impl Store {
         if version > self.cluster_version() {
             self.inner.router.upkeep.send(UpkeepMail::RaiseVersion(version));
         }
-    }
-}
-
-/// Checks that this store will be able to apply an entry. (Raft itself decodes configurations.)
-fn check_entry(entry: &Entry) -> Result<(), codec::Malformed> {
-    match entry.kind {
-        EntryKind::Command => codec::check_command(&entry.payload),
-        EntryKind::Region => codec::decode_region_command(entry.payload.clone()).map(drop),
-        EntryKind::Configuration | EntryKind::Empty => Ok(()),
     }
 }

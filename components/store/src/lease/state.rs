@@ -7,7 +7,7 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use raft::{Fortification, Message};
-use types::{Index, Instant, PeerId, StoreId, Term};
+use types::{Index, Instant, PeerId, StoreId, Term, prefetch::Prefetch};
 
 use super::LeasePeer;
 use crate::{
@@ -154,3 +154,14 @@ pub(super) fn set_fortification(
         peer.group_mut().set_fortification(now, id, fortification);
     }
 }
+
+impl Prefetch for FortifyState {
+    #[inline]
+    fn prefetch(&self, depth: u8) {
+        if let FortifyState::Leading(leading) = self {
+            leading.prefetch(depth);
+        }
+    }
+}
+
+types::prefetch! { Leading {} }

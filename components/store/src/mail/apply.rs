@@ -78,3 +78,8 @@ pub(crate) struct Measured {
     pub(crate) known: SizeEstimate,
     pub(crate) counted: Counted,
 }
+
+types::prefetch! {
+    CommittedEntries { entries, proposals }
+    InFlight {}
+}

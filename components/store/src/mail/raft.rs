@@ -31,6 +31,8 @@ pub(crate) enum RaftMail {
     Applied(Vec<AppliedNotice>),
     /// A read that the lease did not cover.
     ReadIndex(PendingRead),
+    /// Clients have begun to read from followers, so this peer must hold back neither a commit index nor committed entries.
+    ReplicaRead(RegionId),
     /// A step of an operation.
     Operation(RegionId, OperationMail),
     /// Another store has become live, suspected, fit or unfit.

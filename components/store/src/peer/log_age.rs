@@ -123,6 +123,11 @@ impl LogAge {
     }
 }
 
+types::prefetch! {
+    LogAge { segments }
+    Segment {}
+}
+
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;

@@ -410,3 +410,8 @@ impl Driven for Peer {
         }
     }
 }
+
+types::prefetch! {
+    Peer { group, view, answered, log_age, requests, reported, fortify }
+    Requests { proposals }
+}

@@ -449,6 +449,8 @@ fn join(first: QueuedWrite, others: &mut Peekable<vec::IntoIter<QueuedWrite>>, b
     Joined { requests, responders, reservation, arrived }
 }
 
+types::prefetch! { Proposals { waiting, in_flight } }
+
 #[cfg(test)]
 mod tests {
     use std::sync::{Arc, Mutex};

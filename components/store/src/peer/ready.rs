@@ -87,6 +87,7 @@ impl Peer {
         ready: &mut Ready,
         out: &mut RoundOutput,
     ) {
+        self.group.gather_committed(self.may_gather(shared));
         for count in 0.. {
             if !self.group.has_ready() {
                 break;
@@ -103,6 +104,16 @@ impl Peer {
         }
         self.group.release_entries(shared.ledger.is_tight());
         operation::advance(self, now.monotonic, shared, out);
+    }
+
+    /// Returns whether this peer may apply several entries at once: most of an entry's cost on a follower is that of reaching
+    /// its region. Any visit without new entries ends the wait, so elections, operations and reads never meet it.
+    fn may_gather(&self, shared: &Shared) -> bool {
+        !self.is_leader()
+            && self.region_id != RegionId::PLACEMENT
+            && !self.has_work()
+            && shared.ledger.has_room_to_gather()
+            && self.view.read(|view| !view.has_replica_readers && view.journal.is_none())
     }
 
     fn on_ready(

@@ -174,3 +174,5 @@ impl Peer {
         )
     }
 }
+
+types::prefetch! { Reported {} }

@@ -353,6 +353,7 @@ impl ReadWorker {
             let error = no_peer(store_id, &read.request.context);
             return read.request.responder.reply(Err(error));
         };
+        let mut is_first_replica_read = false;
         let route = view.update(|state| {
             check_peer(store_id, state.peer, &read.request.context)?;
             let route = match needs_barrier(&read.request) {
@@ -360,10 +361,14 @@ impl ReadWorker {
                 false => find_route(state, &read.request.context, now, &self.parts)?,
             };
             state.was_read |= route.relies_on_promises();
-            state.has_replica_readers |=
-                read.request.context.replica_read.is_some() || is_barrier(&read.request.query);
+            if read.request.context.replica_read.is_some() || is_barrier(&read.request.query) {
+                is_first_replica_read = !std::mem::replace(&mut state.has_replica_readers, true);
+            }
             Ok(route)
         });
+        if is_first_replica_read {
+            self.parts.router.send_raft(region_id, RaftMail::ReplicaRead(region_id));
+        }
         let route = match route {
             Ok(route) => route,
             Err(error) => {

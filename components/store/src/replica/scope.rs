@@ -59,6 +59,10 @@ impl<P: Replica> PeerMap<P> {
         PeerMap(HashMap::default())
     }
 
+    pub(crate) fn len(&self) -> usize {
+        self.0.len()
+    }
+
     pub(crate) fn get(&self, region_id: &RegionId) -> Option<&P> {
         self.0.get(region_id).map(Box::as_ref)
     }

@@ -15,7 +15,7 @@ use std::{collections::BTreeSet, sync::Arc};
 use actor::{Now, Worker, give_back};
 use raft::MessageBody;
 use telemetry::names;
-use types::{Index, Instant, LogPosition, RegionId, StoreId, Term};
+use types::{Index, Instant, LogPosition, RegionId, StoreId, Term, prefetch};
 
 use self::disputes::Disputes;
 pub(crate) use self::disputes::saved_disputes;
@@ -28,7 +28,7 @@ use crate::{
         state::{other_stores::OtherStores, own::StoreTime},
     },
     lease::{self, LeaseClock, Support},
-    limits::{LOG_STORE_KEPT_BYTES_MAX, LOG_STORE_LAG_BYTES_MAX, TERM_WARNING_INTERVAL},
+    limits::{CACHED_REGIONS_MAX, LOG_STORE_KEPT_BYTES_MAX, LOG_STORE_LAG_BYTES_MAX, TERM_WARNING_INTERVAL},
     mail::{AppliedNotice, LivenessMail, LogTask, RaftMail},
     message::{RaftEnvelope, StoreMessage},
     operation::{self, Context, Lifecycle},
@@ -167,14 +167,23 @@ impl RaftWorker {
         worker
     }
 
+    /// Loads the peers that a batch begins work for. They are still in the cache when its results come back.
+    fn prefetch(&self, regions: impl Iterator<Item = RegionId>) {
+        if self.peers.len() > CACHED_REGIONS_MAX {
+            prefetch::all(regions.filter_map(|region_id| self.peers.get(&region_id)));
+        }
+    }
+
     fn on_mail(&mut self, now: Now, mail: RaftMail) {
         match mail {
             RaftMail::Propose(admitted) => {
+                self.prefetch(admitted.iter().map(|it| it.proposal.context.region_id));
                 admitted.into_iter().for_each(|admitted| self.on_proposal(admitted));
             }
             RaftMail::Timestamp(timestamp) => self.on_timestamp(timestamp),
             RaftMail::Messages(mut messages) => {
                 metrics::counter!(names::RAFT_MESSAGES_RECEIVED).increment(messages.len() as u64);
+                self.prefetch(messages.iter().filter_map(StoreMessage::envelope).map(|it| it.region_id));
                 lease::note_acknowledgements(&self.peers, &self.shared, now.monotonic, &messages);
                 for envelope in messages.iter_mut().filter_map(StoreMessage::envelope_mut) {
                     self.on_message(now.monotonic, envelope);
@@ -188,6 +197,9 @@ impl RaftWorker {
             RaftMail::Recorded(sequences) => self.host().on_recorded(&sequences),
             RaftMail::Applied(notices) => notices.into_iter().for_each(|notice| self.on_applied(now, notice)),
             RaftMail::ReadIndex(read) => self.on_read(now.monotonic, read),
+            RaftMail::ReplicaRead(region_id) => {
+                scope!(self).with_peer(region_id, |peer| _ = peer.group_mut().announce_commits())
+            }
             RaftMail::Operation(region_id, mail) => operation::step(&mut self.host(), now, region_id, mail),
             RaftMail::OtherHealth(store, health) => self.on_store_health(now.monotonic, store, health),
             RaftMail::OwnFitness(unfitness) => {
@@ -361,6 +373,7 @@ impl RaftWorker {
     }
 
     fn fire_timers(&mut self, now: Now) {
+        self.prefetch(self.timers.iter().take_while(|(at, _)| *at <= now.monotonic).map(|(_, id)| *id));
         while let Some((at, region_id)) = self.timers.first().copied()
             && at <= now.monotonic
         {

@@ -256,3 +256,5 @@ impl RegionView {
         })
     }
 }
+
+types::prefetch! { RegionView {} }

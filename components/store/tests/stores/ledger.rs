@@ -251,3 +251,21 @@ fn a_region_that_lags_holds_back_no_other_log() {
     cluster.advance(Duration::from_secs(2));
     assert_eq!(cluster.stored(THIRD, "a").as_deref(), Some(value(39).as_bytes()));
 }
+
+#[test]
+fn a_follower_with_room_for_only_a_few_entries_catches_up() {
+    let (mut cluster, follower) = (Cluster::three_voters(), crate::cluster::STORES[2]);
+    cluster.advance(crate::COMMIT_WAIT);
+    cluster.cut(follower);
+    for value in 1..=8 {
+        assert_eq!(cluster.put(FIRST, "a", &value.to_string()), Ok(Outcome::Done));
+    }
+    let ledger = cluster.ledger(follower);
+    let _held = ledger
+        .reserve(Account::Received, (ledger.limit_bytes() / 4 * 3 - 300) as usize)
+        .expect("it is empty");
+    cluster.heal(follower);
+    cluster.advance(Duration::from_secs(10));
+    assert!(ledger.refusal_count(Account::Received) > 0);
+    assert_eq!(cluster.stored(follower, "a").as_deref(), Some(b"8".as_slice()));
+}

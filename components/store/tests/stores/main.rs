@@ -58,6 +58,8 @@ use self::{
 };
 
 const FIRST: StoreId = StoreId(1_000);
+/// The longest time until followers learn of a commit that no append carries.
+const COMMIT_WAIT: Duration = Duration::from_millis(400);
 
 fn get(key: &'static str) -> Query {
     Query::Get { key: Bytes::from_static(key.as_bytes()) }
@@ -100,7 +102,7 @@ fn new_peers_start_by_snapshot_and_then_vote() {
     assert_eq!(region.peers.iter().filter(|peer| peer.role == PeerRole::Voter).count(), 3);
     // From now on a write needs two of three stores, and reaches all of them.
     assert_eq!(cluster.put(FIRST, "b", "2"), Ok(Outcome::Done));
-    cluster.advance(Duration::from_millis(200));
+    cluster.advance(COMMIT_WAIT);
     for store in cluster.stores() {
         assert_eq!(cluster.stored(store, "a").as_deref(), Some(b"1".as_slice()), "store {store}");
         assert_eq!(cluster.stored(store, "b").as_deref(), Some(b"2".as_slice()), "store {store}");
@@ -411,7 +413,7 @@ fn a_removed_peer_ends_and_the_region_can_come_back_under_another_id() {
     // The removed peer's store can get a peer with another id, also after a restart.
     cluster.set_peers(FIRST, 3, &[(first_peer, FIRST), (2_001, second), (3_002, third)]);
     assert_eq!(cluster.put(FIRST, "a", "2"), Ok(Outcome::Done));
-    cluster.advance(Duration::from_millis(200));
+    cluster.advance(COMMIT_WAIT);
     assert_eq!(cluster.stored(third, "a").as_deref(), Some(b"2".as_slice()));
     cluster.restart(third);
     cluster.advance(Duration::from_secs(2));

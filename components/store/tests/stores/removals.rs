@@ -18,7 +18,7 @@ const THIRD: StoreId = StoreId(1_002);
 fn one_store_alone_ends_no_peer_that_has_data() {
     let mut cluster = Cluster::three_voters();
     assert_eq!(cluster.put(FIRST, "a", "1"), Ok(Outcome::Done));
-    cluster.advance(Duration::from_millis(300));
+    cluster.advance(crate::COMMIT_WAIT);
     let region = cluster.region(FIRST);
     let on_third = region.find_peer_on(THIRD).expect("a peer lives there");
     let without = |stores: &[StoreId]| {

@@ -186,7 +186,7 @@ fn a_read_whose_snapshot_is_from_before_the_end_of_a_restore_is_refused() {
     for request in [put(OWNER), fence(OWNER + 1)] {
         assert_eq!(submit(&mut cluster, RegionId::FIRST, request), Ok(Outcome::Done));
     }
-    cluster.advance(Duration::from_millis(300));
+    cluster.advance(crate::COMMIT_WAIT);
     cluster.run_behind_next_snapshot(follower, "apply-0");
     let any_state = types::ReplicaRead { token: Some(types::Token::default()), staleness_max: None };
     let context = RequestContext {

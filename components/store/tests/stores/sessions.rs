@@ -316,3 +316,22 @@ fn the_sessions_in_a_snapshot_do_not_count_in_the_size_of_the_region() {
     // One pair: a kind byte, the key, a flags byte and the value.
     assert_eq!(size, RegionSize { size_bytes: 4, key_count: 1 });
 }
+
+#[test]
+fn a_follower_that_fails_amid_gathered_entries_keeps_no_write_without_its_answer() {
+    let mut cluster = Cluster::three_voters();
+    cluster.advance(crate::COMMIT_WAIT);
+    crate::quarantine::overwrite(&cluster, THIRD, "z", b"\xff");
+    let first = Command::Put(Pair { key: "y".into(), value: "1".into(), ttl_seconds: 0 });
+    for (command, sequence) in [first, swap(None, "2")].into_iter().zip(1..) {
+        assert!(cluster.submit_as(RegionId::FIRST, stamp(sequence), command).is_ok());
+    }
+    cluster.advance(Duration::from_secs(1));
+    assert!(cluster.status(THIRD, RegionId::FIRST).is_some_and(|status| status.is_quarantined));
+    let row = kv::keys::SessionRow { client_id: client_id(1), sequence: 0 };
+    let has = |store| {
+        let answers = cluster.disk(store).1.get(&kv::keys::session_key(RegionId::FIRST, row));
+        (cluster.stored(store, "y").is_some(), answers.expect("memory does not fail").is_some())
+    };
+    assert_eq!([has(SECOND), has(THIRD)], [(true, true), (false, false)]);
+}

@@ -757,7 +757,7 @@ fn a_log_that_is_compacted_on_request_is_not_needed_after_a_loss_of_power() {
     assert!(cluster.truncated(FIRST, RegionId::FIRST) < cluster.last_index(FIRST));
     for store in [FIRST, SECOND] {
         cluster.store(store).compact(RegionId::FIRST, store::Responder::new(drop));
-        cluster.advance(Duration::from_millis(300));
+        cluster.advance(crate::COMMIT_WAIT);
         assert_eq!(cluster.truncated(store, RegionId::FIRST), cluster.last_index(store));
     }
     cluster.sent.clear();

@@ -106,7 +106,7 @@ fn a_child_serves_at_once_and_everywhere() {
     assert_eq!(cluster.status(FIRST, CHILD).map(|child| child.term), Some(types::Term(1)));
     assert_eq!(cluster.submit(FIRST, of_child(), put_of("y", "2")), Ok(Outcome::Done));
     assert_eq!(cluster.put(FIRST, "a", "2"), Ok(Outcome::Done));
-    cluster.advance(Duration::from_millis(200));
+    cluster.advance(crate::COMMIT_WAIT);
     for store in cluster.stores() {
         assert_eq!(cluster.ranges(store), halves(), "store {store}");
         assert_eq!(cluster.find_region(store, "m"), Some(CHILD));

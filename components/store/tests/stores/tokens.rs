@@ -86,7 +86,7 @@ fn followers_learn_of_a_commit_at_once_only_if_clients_read_from_them() {
     let lag = |cluster: &Cluster| cluster.commit_index(FIRST).since(cluster.commit_index(THIRD));
     assert_eq!(cluster.put(FIRST, "a", "1"), Ok(Outcome::Done));
     assert_eq!(lag(&cluster), 1);
-    cluster.advance(Duration::from_millis(110));
+    cluster.advance(crate::COMMIT_WAIT);
     assert_eq!(lag(&cluster), 0, "a heartbeat has brought it");
     put(&mut cluster, RegionId::FIRST, "a", "2");
     assert_eq!(lag(&cluster), 0);
@@ -247,4 +247,40 @@ fn a_read_within_a_bound_asks_the_leader_once_in_that_time() {
     cluster.heal(THIRD);
     cluster.advance(Duration::from_secs(1));
     assert_eq!(get(&mut cluster), value("2"));
+}
+
+#[test]
+fn a_busy_follower_applies_in_bulk_until_a_client_reads_from_it() {
+    let mut cluster = Cluster::three_voters();
+    let put_many = |cluster: &mut Cluster| {
+        (1..=6).for_each(|value| assert_eq!(cluster.put(FIRST, "a", &value.to_string()), Ok(Outcome::Done)));
+    };
+    put_many(&mut cluster);
+    // The last append has brought the commit of the fifth put.
+    assert!([SECOND, THIRD].iter().all(|id| cluster.stored(*id, "a").as_deref() < Some(b"5")));
+    // A read with so old a token asks no leader.
+    let token = Token::new(&cluster.region(THIRD), types::LogPosition::default());
+    assert!(read(&mut cluster, THIRD, RegionId::FIRST, "a", token).is_ok());
+    assert_eq!(cluster.stored(THIRD, "a").as_deref(), Some(b"5".as_slice()));
+    put_many(&mut cluster);
+    assert_eq!(cluster.stored(THIRD, "a").as_deref(), Some(b"5".as_slice()));
+    cluster.advance(crate::COMMIT_WAIT);
+    assert_eq!(
+        cluster.stored(SECOND, "a").as_deref(),
+        Some(b"6".as_slice()),
+        "the last commit ends the wait"
+    );
+}
+
+#[test]
+fn a_linearizable_read_at_a_follower_does_not_wait_for_a_late_commit_index() {
+    let mut cluster = Cluster::three_voters();
+    cluster.hang(THIRD, "log-writer");
+    assert_eq!(cluster.put(FIRST, "a", "1"), Ok(Outcome::Done));
+    // The heartbeat that confirms the read cannot commit the put there: the follower has not acknowledged it yet.
+    let read = cluster.start_read_at_replica(THIRD, crate::get("a"));
+    cluster.settle();
+    cluster.resume(THIRD, "log-writer");
+    cluster.settle();
+    assert_eq!(read.lock().unwrap().take(), Some(value("1")));
 }

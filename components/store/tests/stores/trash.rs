@@ -18,7 +18,7 @@ fn filled(mut cluster: Cluster) -> Cluster {
     cluster.is_forgetful = true;
     for key in KEYS {
         assert_eq!(cluster.put(FIRST, key, &key.repeat(VALUE_BYTES)), Ok(Outcome::Done));
-        cluster.advance(Duration::from_millis(200));
+        cluster.advance(crate::COMMIT_WAIT);
     }
     cluster
 }

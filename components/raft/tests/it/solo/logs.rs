@@ -659,3 +659,49 @@ fn a_leader_that_lacks_a_committed_entry_is_reported() {
     assert_eq!(solo.step(3, 2, append(theirs[1].position(), &[], 1)), []);
     assert_eq!(Vec::from_iter(solo.readies.iter().filter_map(|ready| ready.contradicted_by)), [PeerId(3)]);
 }
+
+/// Appends the entries one by one to a follower that may gather them, each with the commit of those before it. Returns the number of
+/// entries that it has handed out after each.
+fn gather(log: &[Entry]) -> (Solo, Vec<usize>) {
+    let (mut solo, mut prev) = (Solo::new(2, disk(&[1, 2, 3], &[], 2)), first_position());
+    let mut counts = Vec::new();
+    for entry in log {
+        solo.step_only(1, 2, append(prev, std::slice::from_ref(entry), prev.index.0));
+        solo.group.gather_committed(true);
+        assert_eq!(accepted(&solo.settle()), [entry.index.0], "acknowledgements do not wait");
+        counts.push(solo.committed.len());
+        prev = entry.position();
+    }
+    (solo, counts)
+}
+
+#[test]
+fn a_follower_gathers_a_bounded_number_of_committed_entries_while_more_follow() {
+    let log = entries(&[2; 20]);
+    let (mut solo, counts) = gather(&log);
+    assert_eq!(counts, [[0; 16].as_slice(), &[16; 4]].concat());
+
+    // No further message need follow this one, so nothing may wait behind it.
+    let more = entries(&[2; 21]);
+    solo.step_only(1, 2, append(more[19].position(), &more[20..], more[20].index.0));
+    solo.group.gather_committed(true);
+    solo.settle();
+    assert_eq!(solo.committed, more);
+
+    let (mut solo, _) = gather(&log[..3]);
+    solo.step_only(1, 2, heartbeat());
+    solo.group.gather_committed(true);
+    solo.settle();
+    assert_eq!(solo.committed, log[..2], "an input without entries ends the wait");
+}
+
+#[test]
+fn a_follower_gathers_neither_large_entries_nor_other_kinds_than_commands() {
+    for (kind, payload_bytes) in [(types::EntryKind::Region, 1), (types::EntryKind::Command, 20 << 10)] {
+        let mut log = entries(&[2; 3]);
+        let payload = bytes::Bytes::from(vec![7; payload_bytes]);
+        let chain = log[1].chain.link(log[2].index, Term(2), kind, &payload);
+        log[2] = Entry { kind, payload, chain, ..log[2].clone() };
+        assert_eq!(gather(&log).1, [0, 0, 2], "{kind:?}");
+    }
+}

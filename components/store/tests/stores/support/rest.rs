@@ -16,11 +16,11 @@ fn a_region_without_work_has_no_timer_and_serves_reads_without_a_message() {
 }
 
 #[test]
-fn a_lone_put_costs_six_messages_and_is_applied_everywhere_within_a_heartbeat_interval() {
+fn a_lone_put_costs_six_messages_and_is_applied_everywhere_soon() {
     let mut cluster = fortified();
     let put = cluster.start_put(FIRST, "a", "2");
     assert_eq!(put.lock().unwrap().take(), Some(Ok(Outcome::Done)), "it waits for no timer");
-    cluster.advance(millis(100));
+    cluster.advance(crate::COMMIT_WAIT);
     assert!(STORES.iter().all(|store| cluster.stored(*store, "a").as_deref() == Some(b"2")));
     cluster.pass(millis(20_000));
     assert_eq!(raft_count(&cluster), 6);
