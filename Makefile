@@ -234,5 +234,6 @@ bench-bulk: needs-examples build ## a transaction of 30 MB through client-go, be
 	go -C tests/clients/go build -modfile newest.mod -o $(abspath $(TARGET))/clients/go-bulk ./bulk
 	$(MEASURE) bulk $(TARGET)/clients/go-bulk
 
-bench-counts: needs-bench-counts setup ## instructions, cache misses, allocations and copies per request, against a budget (LOADS="put-1000")
+bench-counts: needs-bench-counts build ## instructions, cache misses, allocations and copies per request, against a budget (LOADS="put-1000"); then the kernel's part
 	cargo run --quiet --release -p counts -- $(TARGET)/counts $(LOADS)
+	$(MEASURE) kernel

@@ -46,7 +46,10 @@ needs_of() {
         need chromium javac:default-jdk-headless mvn:maven
         has apt-get || need promtool:prometheus prometheus etcd:etcd-server
         ;;
-    bench-counts) need valgrind cc:gcc ;;
+    bench-counts)
+        need valgrind cc:gcc perf:linux-perf
+        perf stat -e raw_syscalls:sys_enter true 2>/dev/null || ! has perf || others+=("the right to count system calls with perf, as root has")
+        ;;
     console) need npm chromium ;;
     s3) need_conda rclone ;;
     deployments) need_conda kube-apiserver kube-controller-manager kubectl etcd docker-compose grpcurl ;;

@@ -7,10 +7,11 @@ inputs:
 runs:
   using: composite
   steps:
-    - name: Allow user namespaces, and install the toolchain
+    - name: Allow user namespaces and perf, and install the toolchain
       shell: bash
       run: |
-        sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
+        sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0 kernel.perf_event_paranoid=-1
+        sudo chmod -R a+rX /sys/kernel/tracing
         rustup toolchain install
     - uses: mamba-org/setup-micromamba@v2
     - uses: Swatinem/rust-cache@v2

@@ -17,6 +17,7 @@ mod bulk;
 mod curve;
 mod figures;
 mod idle;
+mod kernel;
 mod large;
 mod moving;
 mod operation;
@@ -52,6 +53,8 @@ enum Verb {
     /// Two `sheaf bench` commands at the same time, each with half of the CPU: their stores' CPU time per request, and
     /// their throughput.
     Pair(pair::Options),
+    /// The system calls, wake-ups and page faults of a put, at full and at light load. It needs `perf`, and root.
+    Kernel,
     /// A transaction of 60,000 keys and 30 MB through client-go: its byte rate beside that of raw batch puts.
     Bulk(bulk::Options),
     #[command(flatten)]
@@ -67,6 +70,7 @@ async fn main() -> Result<()> {
         Verb::Alone(options) => Box::pin(alone::measure(&options)).await,
         Verb::Page => Ok(fs::write(systems::PAGE, tests::results::with_tables(systems::PAGE.as_ref())?)?),
         Verb::Pair(options) => pair::measure(&options).await,
+        Verb::Kernel => kernel::measure().await,
         Verb::Bulk(options) => Box::pin(bulk::measure(&options)).await,
         Verb::Operation(operation) => operation.measure().await.map(drop),
     }

@@ -85,7 +85,7 @@ async fn run(command: &str, arguments: &[String]) -> Result<Vec<Sample>> {
     let (mut samples, mut messages, mut before) = (Vec::new(), String::new(), (Instant::now(), 0.0));
     while let Some(line) = lines.next_line().await? {
         let now = (Instant::now(), cpu_seconds_of_children(generator));
-        let rate = line.split_whitespace().nth(1).and_then(|word| word.parse().ok());
+        let rate = rate_of(&line);
         if let Some(per_second) = rate.filter(|_| !line.ends_with("warm-up")) {
             let cores = (now.1 - before.1) / (now.0 - before.0).as_secs_f64();
             samples.push(Sample { time: before.0..now.0, per_second, cores });
@@ -107,12 +107,20 @@ async fn run(command: &str, arguments: &[String]) -> Result<Vec<Sample>> {
     Ok(samples)
 }
 
-/// Returns the CPU time of the living children of a process.
+/// Returns the requests per second, if this line of a load generator reports a second.
+pub(crate) fn rate_of(line: &str) -> Option<f64> {
+    line.split_whitespace().nth(1)?.parse().ok()
+}
+
 fn cpu_seconds_of_children(parent: u32) -> f64 {
+    children_of(parent).iter().flat_map(|id| tests::cpu_time(id)).map(|time| time.as_secs_f64()).sum()
+}
+
+/// Returns the ids of the living children of a process.
+pub(crate) fn children_of(parent: u32) -> Vec<String> {
     let threads = fs::read_dir(format!("/proc/{parent}/task")).into_iter().flatten().flatten();
     let lists = Vec::from_iter(threads.flat_map(|thread| fs::read_to_string(thread.path().join("children"))));
-    let children = lists.iter().flat_map(|list| list.split_whitespace());
-    children.flat_map(tests::cpu_time).map(|time| time.as_secs_f64()).sum()
+    lists.iter().flat_map(|list| list.split_whitespace()).map(str::to_owned).collect()
 }
 
 fn span(samples: &[Sample]) -> Result<Range<Instant>> {
