@@ -228,7 +228,10 @@ impl Progress {
             }
             Fortification::Unavailable if is_quiet => Instant::MAX,
             Fortification::Given
-                if is_quiet && (self.state == ProgressState::Replicate || self.is_resting()) =>
+                if is_quiet
+                    && (self.state == ProgressState::Replicate
+                        || self.is_resting()
+                        || self.is_backing_off()) =>
             {
                 let wait = (interval * ANSWER_WAIT_HEARTBEATS).min(behaviour.election_timeout / 2);
                 (self.heard_at + wait).max(self.heartbeat_at + interval)
@@ -538,5 +541,27 @@ mod tests {
             }
         }
         assert_eq!(attempts[10..], [10, 11, 13, 17, 25, 41, 71, 101]);
+    }
+
+    #[test]
+    fn a_peer_whose_snapshots_fail_comes_to_rest_although_its_answers_take_longer_than_an_interval() {
+        let behaviour = Behaviour::default();
+        let (interval, mut echoes) = (behaviour.heartbeat_interval, VecDeque::new());
+        let mut progress = Progress::new(PeerId(2), Index(1), Instant::ZERO);
+        progress.fortification = Fortification::Given;
+        (0..20).for_each(|_| progress.on_snapshot_failed(Instant::ZERO, interval));
+        for now in (1..100).map(|step| Instant::ZERO + interval * step / 10) {
+            if let Some(echo) = echoes.pop_front_if(|echo: &mut Echo| echo.sent_at + interval * 3 / 2 <= now)
+            {
+                progress.on_heard(now, echo);
+            }
+            progress
+                .set_resting(now, progress.is_idle_in_hold(Index(0)) && progress.answered_at > Instant::ZERO);
+            if progress.heartbeat_due(&behaviour, true, false) <= now {
+                progress.on_heartbeat_sent(now, Index(0));
+                echoes.push_back(Echo { nonce: 0, sent_at: now });
+            }
+        }
+        assert!(progress.is_resting() && echoes.is_empty(), "{progress:?}");
     }
 }
