@@ -24,7 +24,7 @@ pub(crate) struct Replica {
     /// True if its store reports it as corrupt.
     pub(crate) is_reported: bool,
     pub(crate) is_quarantined: bool,
-    /// True if another replica has truncated entries that this one lacks.
+    /// True if a voter has truncated entries that this one lacks.
     pub(crate) needs_snapshot: bool,
     last: Index,
     truncated: Index,
@@ -41,12 +41,13 @@ impl Census {
         let of_host = |host| Some((host, replicas_on(world, host).or_else(|| self.left_on(world, host))?));
         let mut census = Census(world.hosts().filter_map(of_host).collect());
         let mut truncated: BTreeMap<RegionId, Index> = BTreeMap::new();
-        for replica in census.replicas() {
+        // A learner sends its log to nobody.
+        for replica in census.replicas().filter(|replica| !replica.is_learner()) {
             let highest = truncated.entry(replica.region.id).or_default();
             *highest = replica.truncated.max(*highest);
         }
         for replica in census.0.values_mut().flatten() {
-            replica.needs_snapshot = replica.last < truncated[&replica.region.id];
+            replica.needs_snapshot = truncated.get(&replica.region.id).is_some_and(|it| replica.last < *it);
         }
         census
     }
@@ -82,6 +83,10 @@ impl Census {
 }
 
 impl Replica {
+    fn is_learner(&self) -> bool {
+        self.logged_peers.iter().any(|peer| peer.id == self.peer_id && peer.role == types::PeerRole::Learner)
+    }
+
     /// Returns whether it could lead, and bring the others up to date.
     pub(crate) fn can_serve(&self) -> bool {
         self.rows <= Truth::Wrong && !self.is_reported && !self.needs_snapshot

@@ -121,7 +121,7 @@ impl Probes {
         let write = |filling| failing_swap(region_id, key_in(&probed.region), filling);
         let bodies = if region_id == RegionId::PLACEMENT {
             vec![CallBody::Placement(AllocateTimestamps { count: 1 }.into())]
-        } else if !has_placement && has_journal(world, host, region_id) {
+        } else if (!has_placement || is_alone(world, host)) && has_journal(world, host, region_id) {
             // Large writes would fill the store's memory while they wait for placement.
             vec![write(self.filling.slice(..1)), read_of(&probed.region)]
         } else {
@@ -143,6 +143,12 @@ impl Probes {
             self.figures.probe_count += 1;
         }
     }
+}
+
+/// Returns whether a host reaches no other one. A region whose only voter is there has its majority, but no placement.
+fn is_alone(world: &World, host: HostId) -> bool {
+    world.hosts().all(|other| other == host || !world.are_connected(host, other))
+        && world.leader_of(RegionId::PLACEMENT).is_none_or(|(leader, _)| leader != host)
 }
 
 /// Returns whether a region has ever had keys of a feed.
