@@ -1,6 +1,8 @@
 //! The replacement of this process by one with the same arguments, and a further variable in its environment.
 
-use std::{env, io, os::unix::process::CommandExt, path::PathBuf, process::Command};
+use std::{env, io, os::unix::process::CommandExt, path::PathBuf, process::Command, sync::Arc};
+
+use signal_hook::consts::SIGPIPE;
 
 use crate::config::Capacity;
 
@@ -32,5 +34,7 @@ pub(super) fn with(variable: &str, value: &str) -> io::Error {
         .unwrap_or_else(|| PathBuf::from("/proc/self/exe"));
     let mut arguments = env::args_os();
     let name = arguments.next().unwrap_or_default();
-    Command::new(program).arg0(name).args(arguments).env(variable, value).exec()
+    let error = Command::new(program).arg0(name).args(arguments).env(variable, value).exec();
+    // The attempt has made SIGPIPE fatal again, and each client that leaves may raise it.
+    signal_hook::flag::register(SIGPIPE, Arc::default()).err().unwrap_or(error)
 }
