@@ -291,8 +291,7 @@ pub(crate) const DIGEST_INTERVAL: Duration = Duration::from_secs(10);
 /// The time between two checks of the peers that are awake.
 pub(crate) const AWAKE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The time after which a follower asks for a commit index, or asks again. It exceeds a round trip, an fsync and the wait of a
-/// commit index together.
+/// The time after which a follower asks for a commit index, or asks again. It exceeds the wait of a commit index.
 pub(crate) const LEADER_ASK_AFTER: Duration = Duration::from_millis(500);
 
 /// The longest pause between two such questions. They only cover the loss of a message.
@@ -792,6 +791,9 @@ pub(crate) const CACHED_REGIONS_MAX: usize = 48;
 /// The most bytes of received entries with which a store's followers still gather committed ones. That is about 100,000 small
 /// entries, so after a failover the new leaders are ready in a fraction of a second.
 pub(crate) const GATHERED_BYTES_MAX: u64 = 12 << 20;
+
+/// The time for which followers gather nothing after a step of a cut. The cut takes its snapshot well within it.
+pub(crate) const GATHER_PAUSE: Duration = Duration::from_secs(1);
 
 /// The most bytes of received entries that share one allocation. The last of them keeps all of it in memory.
 pub(crate) const RECEIVED_BLOCK_BYTES: usize = 8 << 10;

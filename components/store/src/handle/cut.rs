@@ -47,6 +47,9 @@ impl Store {
             ),
             // A view has the end of the log before an acknowledgement of it leaves the store.
             CutStep::Confirm => {
+                if inner.hold.until(now).is_none() {
+                    inner.router.broadcast_raft(|| RaftMail::CatchUp);
+                }
                 report.log_ends = self.of_client_peers(|view| {
                     Some(LogEnd {
                         region_id: view.region_id,

@@ -63,6 +63,8 @@ pub(crate) enum RaftMail {
     Relieve,
     /// The hold of a backup has begun or ended.
     Hold,
+    /// A cut is about to take its snapshot without a hold.
+    CatchUp,
 }
 
 /// The progress of one region in a round.

@@ -87,7 +87,6 @@ impl Peer {
         ready: &mut Ready,
         out: &mut RoundOutput,
     ) {
-        self.group.gather_committed(self.may_gather(shared));
         for count in 0.. {
             if !self.group.has_ready() {
                 break;
@@ -106,14 +105,15 @@ impl Peer {
         operation::advance(self, now.monotonic, shared, out);
     }
 
-    /// Returns whether this peer may apply several entries at once: most of an entry's cost on a follower is that of reaching
+    /// Lets this peer apply several entries at once, if nobody waits for them: most of an entry's cost on a follower is that of reaching
     /// its region. Any visit without new entries ends the wait, so elections, operations and reads never meet it.
-    fn may_gather(&self, shared: &Shared) -> bool {
-        !self.is_leader()
+    pub(crate) fn gather_committed(&mut self, is_allowed: bool) {
+        let may_wait = is_allowed
+            && !self.is_leader()
             && self.region_id != RegionId::PLACEMENT
             && !self.has_work()
-            && shared.ledger.has_room_to_gather()
-            && self.view.read(|view| !view.has_replica_readers && view.journal.is_none())
+            && self.view.read(|view| !view.has_replica_readers && view.journal.is_none());
+        self.group.gather_committed(may_wait);
     }
 
     fn on_ready(
@@ -295,11 +295,11 @@ impl Peer {
             view.peer = me;
             view.overload = overload;
             view.last = last;
-            view.is_asleep = is_asleep;
+            let was_asleep = std::mem::replace(&mut view.is_asleep, is_asleep);
             if is_asleep && !view.was_read {
                 view.time.on_sleep();
             }
-            view.has_replica_readers &= !is_asleep;
+            view.has_replica_readers &= was_asleep || !is_asleep;
             view.leader = leader;
             view.term = term;
             view.commit_index = commit_index;

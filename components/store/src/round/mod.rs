@@ -28,7 +28,10 @@ use crate::{
         state::{other_stores::OtherStores, own::StoreTime},
     },
     lease::{self, LeaseClock, Support},
-    limits::{CACHED_REGIONS_MAX, LOG_STORE_KEPT_BYTES_MAX, LOG_STORE_LAG_BYTES_MAX, TERM_WARNING_INTERVAL},
+    limits::{
+        CACHED_REGIONS_MAX, GATHER_PAUSE, LOG_STORE_KEPT_BYTES_MAX, LOG_STORE_LAG_BYTES_MAX,
+        TERM_WARNING_INTERVAL,
+    },
     mail::{AppliedNotice, LivenessMail, LogTask, RaftMail},
     message::{RaftEnvelope, StoreMessage},
     operation::{self, Context, Lifecycle},
@@ -76,6 +79,8 @@ pub(crate) struct RaftWorker {
     others: OtherStores,
     support: Support,
     held: HeldRegions,
+    /// The time until which followers apply each entry at once, for a backup's cut.
+    gathers_from: Instant,
     space: Space,
     hand_over: HandOver,
     /// Changes that the round's end reports to placement.
@@ -153,6 +158,7 @@ impl RaftWorker {
             others: OtherStores::default(),
             support: Support::default(),
             held: HeldRegions::default(),
+            gathers_from: Instant::ZERO,
             space: Space::Ample,
             hand_over: HandOver::default(),
             leadership_changes: LeadChanges::default(),
@@ -229,6 +235,7 @@ impl RaftWorker {
             RaftMail::Relieve => self.relieve(),
             // Every round looks at the hold.
             RaftMail::Hold => {}
+            RaftMail::CatchUp => self.catch_up(now.monotonic),
         }
     }
 
@@ -397,11 +404,13 @@ impl RaftWorker {
         self.out.expect(touched.len());
         let mut proposed = ProposedCounts::default();
         let mut ready = raft::Ready::default();
+        let may_gather = now.monotonic >= self.gathers_from && self.shared.ledger.has_room_to_gather();
         for region_id in touched {
             let Some(peer) = self.peers.get_mut(region_id) else { continue };
             if !self.held.keeps(now.monotonic, peer) {
                 peer.propose_waiting(now, &self.shared, &mut proposed);
             }
+            peer.gather_committed(may_gather);
             peer.collect_ready(now, &self.shared, &self.others, &mut ready, &mut self.out);
             peer.note_log(&mut self.with_log);
             self.support.settle(now.monotonic, peer, &self.others, &self.shared);
@@ -522,12 +531,19 @@ impl HeldRegions {
 }
 
 impl RaftWorker {
+    /// Lets followers reach their leaders' state, so that they can stand in for a store that dies during a backup.
+    fn catch_up(&mut self, now: Instant) {
+        self.gathers_from = now + GATHER_PAUSE;
+        scope!(self).for_each_peer(|peer| {
+            peer.group_mut().announce_commits() || peer.group().applied_index() < peer.group().commit_index()
+        });
+    }
+
     /// Notes whether the store holds its writes. At the end of a hold the round proposes those that have waited.
     fn follow_hold(&mut self, now: Instant) {
         let until = self.shared.hold.until(now);
         match (std::mem::replace(&mut self.held.until, until), until) {
-            // Followers then reach the same state, and can stand in for a leader's store that dies during the backup.
-            (None, Some(_)) => scope!(self).for_each_peer(|peer| peer.group_mut().announce_commits()),
+            (None, Some(_)) => self.catch_up(now),
             (Some(_), None) => {
                 for region_id in std::mem::take(&mut self.held.regions) {
                     scope!(self).with_peer(region_id, |peer| _ = peer.pause_writes(now));

@@ -70,7 +70,7 @@ pub(crate) struct ViewState {
     /// True if the region was read without a read index since its peer looked last. Such reads do not reach the raft worker,
     /// and have to keep the region awake.
     pub(crate) was_read: bool,
-    /// True if a client that also reads from followers has come since the region woke.
+    /// True if a client that also reads from followers has come since the region last fell asleep.
     pub(crate) has_replica_readers: bool,
     pub(crate) is_asleep: bool,
     pub(crate) is_quarantined: bool,

@@ -284,3 +284,28 @@ fn a_linearizable_read_at_a_follower_does_not_wait_for_a_late_commit_index() {
     cluster.settle();
     assert_eq!(read.lock().unwrap().take(), Some(value("1")));
 }
+
+#[test]
+fn followers_catch_up_when_a_cut_confirms_its_regions() {
+    let mut cluster = Cluster::three_voters();
+    (1..=3).for_each(|value| assert_eq!(cluster.put(FIRST, "a", &value.to_string()), Ok(Outcome::Done)));
+    assert_eq!(cluster.stored(THIRD, "a"), None);
+    for store in cluster.stores() {
+        assert_eq!(cluster.store(store).cut(types::CutStep::Confirm, 1).log_ends.len(), 1);
+    }
+    cluster.settle();
+    assert_eq!(cluster.stored(THIRD, "a").as_deref(), Some(b"3".as_slice()));
+    (4..=6).for_each(|value| assert_eq!(cluster.put(FIRST, "a", &value.to_string()), Ok(Outcome::Done)));
+    assert_eq!(cluster.stored(THIRD, "a").as_deref(), Some(b"5".as_slice()), "nothing is gathered meanwhile");
+}
+
+#[test]
+fn a_sleeping_replica_remembers_that_clients_read_from_it() {
+    let mut cluster = Cluster::three_voters();
+    cluster.advance(Duration::from_secs(60));
+    assert_eq!(cluster.asleep_count(THIRD), 1);
+    let token = Token::new(&cluster.region(THIRD), types::LogPosition::default());
+    assert!(read(&mut cluster, THIRD, RegionId::FIRST, "a", token).is_ok());
+    (1..=3).for_each(|value| assert_eq!(cluster.put(FIRST, "a", &value.to_string()), Ok(Outcome::Done)));
+    assert_eq!([SECOND, THIRD].map(|id| cluster.stored(id, "a")), [None, Some(b"2".to_vec())]);
+}
