@@ -9,7 +9,7 @@ TARGET   := $(or $(CARGO_TARGET_DIR),target)
 MIXED    := --manifest-path tests/raft_mixed/Cargo.toml --target-dir $(TARGET)/mixed
 SURREAL  := --manifest-path tests/clients/surreal/Cargo.toml
 PREFIX   ?= /usr/local
-PROFILE  ?= release
+PROFILE  ?= production
 # The commit from which your changes count.
 BASE     ?= $(firstword $(foreach ref,origin/main HEAD~ HEAD,$(shell git rev-parse --verify --quiet $(ref))))
 SHEAF     = $(abspath $(TARGET))/$(PROFILE)/sheaf
@@ -35,8 +35,9 @@ demo:                         ## three stores under load, until Ctrl-C (ARGS="--
 
 # `sheaf version` prints it. The build of an image has no .git, and sets it.
 build: export BUILD_COMMIT ?= $(shell git describe --always --dirty 2>/dev/null)
-build: setup                  ## target/release/sheaf; with PROFILE=production or guided a faster one, which takes longer
+build: setup                  ## target/release/sheaf, optimised as a whole; PROFILE=release compiles sooner, and PROFILE=guided runs faster
 	$(if $(filter guided,$(PROFILE)),scripts/guided.sh $(TARGET)/guided,cargo build --profile $(PROFILE) -p server)
+	$(if $(filter-out release,$(PROFILE)),mkdir -p $(TARGET)/release && ln -f $(SHEAF) $(TARGET)/release/sheaf)
 
 setup:                        ## installs what is missing, and compiles RocksDB
 	@scripts/setup.sh
