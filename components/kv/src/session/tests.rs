@@ -140,8 +140,7 @@ fn run(seed: u64) {
         }
         // The horizon goes back at times, as if another leader had another clock.
         let horizon = WallTime(clock - LIFE - random.below(200));
-        sessions.end_entry(horizon, &mut round);
-        sessions.write(&mut round);
+        end_entry(&mut sessions, horizon, &mut round);
         engine.write(round.batch()).unwrap();
         round.clear();
         let loaded = Sessions::load(REGION_ID, engine.as_ref()).unwrap();
@@ -197,8 +196,7 @@ fn a_region_forgets_the_oldest_sessions_when_it_has_too_many() {
     for began in 1..=count + 1 {
         sessions.apply(&stamp(began), &command, &scope(began), engine.as_ref(), &mut round).unwrap();
     }
-    sessions.end_entry(WallTime(0), &mut round);
-    sessions.write(&mut round);
+    end_entry(&mut sessions, WallTime(0), &mut round);
     assert_eq!(sessions.by_client.len(), SESSIONS_MAX - SESSIONS_MAX / 8);
     let mut repeated =
         |began| sessions.apply(&stamp(began), &command, &scope(count), engine.as_ref(), &mut round);
@@ -230,8 +228,7 @@ fn is_executed(
         &mut round,
     )?;
     let is_executed = !round.batch().is_empty();
-    sessions.end_entry(WallTime(clock.saturating_sub(LIFE)), &mut round);
-    sessions.write(&mut round);
+    end_entry(&mut sessions, WallTime(clock.saturating_sub(LIFE)), &mut round);
     engine.write(round.batch())?;
     Ok(is_executed)
 }
@@ -295,12 +292,17 @@ fn new_sessions_are_taken_after_the_clocks_were_wrong() {
     let stamp =
         |began| SessionStamp { client_id: client_id(began), sequence: 1, low_water_mark: 1, is_part: false };
     sessions.apply(&stamp(right), &command, &scope(ahead), engine.as_ref(), &mut round).unwrap();
-    sessions.end_entry(WallTime(ahead + LIFE), &mut round);
-    sessions.write(&mut round);
+    end_entry(&mut sessions, WallTime(ahead + LIFE), &mut round);
     assert!(sessions.by_client.is_empty());
     let mut write = |began| {
         sessions.apply(&stamp(began), &command, &scope(ahead + 2 * LIFE), engine.as_ref(), &mut round)
     };
     assert!(matches!(write(right), Err(Error::Session(SessionRefusal::Expired))));
     assert_eq!(write(right + 1).unwrap(), Outcome::Done);
+}
+
+/// Ends an entry that is a run of its own.
+fn end_entry(sessions: &mut Sessions, horizon: WallTime, round: &mut Round) {
+    sessions.end_entry(horizon, round);
+    sessions.write(round);
 }

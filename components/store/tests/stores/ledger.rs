@@ -262,7 +262,7 @@ fn a_follower_with_room_for_only_a_few_entries_catches_up() {
     }
     let ledger = cluster.ledger(follower);
     let _held = ledger
-        .reserve(Account::Received, (ledger.limit_bytes() / 4 * 3 - 300) as usize)
+        .reserve(Account::Received, usize::try_from(LEDGER_BYTES / 4 * 3 - 300).unwrap())
         .expect("it is empty");
     cluster.heal(follower);
     cluster.advance(Duration::from_secs(10));
