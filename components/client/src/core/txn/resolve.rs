@@ -130,8 +130,11 @@ async fn if_dependent(cluster: &impl Cluster, group: Vec<Lock>, part: &KeyRange)
     // An asynchronous commit depends on all its keys until its primary has the status, and only that lock names them.
     let look = CheckStatus { primary, start_ts, verifies_primary: true, ..CheckStatus::default() };
     let outcome = write_one(cluster, TxnCommand::CheckStatus(look)).await?;
-    let depends = matches!(outcome, TxnOutcome::Status(Status::Locked { lock, .. })
-        if lock.secondaries.iter().any(|key| part.contains_key(key)));
+    // A committed one may have had a key in the part too. Its client could repeat that prewrite after the deletion, and would then
+    // commit the remaining locks at a later timestamp.
+    let depends = matches!(outcome, TxnOutcome::Status(Status::Committed(_)))
+        || matches!(outcome, TxnOutcome::Status(Status::Locked { lock, .. })
+            if lock.secondaries.iter().any(|key| part.contains_key(key)));
     Ok(if depends { group } else { Vec::new() })
 }
 
@@ -358,6 +361,40 @@ async fn find_state(
             | Status::NotLocked => {
                 return ended(Timestamp::ZERO);
             }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt;
+    use types::Outcome;
+
+    use super::{super::fake::Fake, *};
+    use crate::core::{Reply, Work};
+
+    impl Fake for Status {
+        fn latest_ts(&self) -> Timestamp {
+            Timestamp(20)
+        }
+
+        fn answer(&self, _: Work) -> crate::Result<Reply> {
+            let outcome = Outcome::Txn(Box::new(TxnOutcome::Status(self.clone())));
+            Ok(Reply::Parts(vec![(KeyRange::ALL, Reply::Written(outcome))]))
+        }
+    }
+
+    #[test]
+    fn a_range_deletion_finishes_an_asynchronous_commit_that_may_have_had_a_key_there() {
+        let lock = Lock { key: "z".into(), primary: "a".into(), is_async: true, ..Lock::default() };
+        let locked = |key: &'static str| Status::Locked {
+            lock: Lock { secondaries: vec![key.into(), "z".into()], ..lock.clone() },
+            is_passable: false,
+        };
+        let part = KeyRange::with_prefix(b"m");
+        for (status, count) in [(locked("m"), 1), (locked("n"), 0), (Status::Committed(Timestamp(12)), 1)] {
+            let dependent = if_dependent(&status, vec![lock.clone()], &part).now_or_never();
+            assert_eq!(dependent.map(|locks| locks.map(|it| it.len())), Some(Ok(count)), "{status:?}");
         }
     }
 }
