@@ -74,6 +74,9 @@ pub const OUTCOME_BYTES_MAX: usize = 8 << 20;
 pub const COLLECT_RECORDS_MAX: usize = 1_024;
 pub const COLLECT_BYTES_MAX: usize = 256 << 10;
 
+/// The reads of status records after which an applier has its region's records surveyed, so that it can do without them.
+pub(crate) const SURVEY_AFTER_READS: usize = 16;
+
 /// The work for the locks, or the archived deletions, among one slice of a scan's versions, in the bytes of a [`crate::read::Budget`].
 pub const LOCK_SLICE_BYTES: usize = 256 << 10;
 

@@ -13,7 +13,7 @@ use foldhash::fast::RandomState;
 use hashbrown::HashTable;
 use types::{feed::Feeds, txn::Timestamp};
 
-use crate::{keys::FIXED_LEN, txn::codec::Value};
+use crate::txn::{Known, codec::Value};
 
 /// The key, the commit timestamp and the value of a new version.
 pub(crate) type Commit = (Bytes, Timestamp, Option<Value>);
@@ -40,8 +40,8 @@ pub struct Round {
     pub(crate) key: Vec<u8>,
     /// Room to encode a row, for all regions.
     row: Vec<u8>,
-    /// The rows that [`Round::get_often`] has read from the engine in the present entry.
-    remembered: Vec<([u8; FIXED_LEN], Option<Bytes>)>,
+    /// The knowledge of the present entry's applier. `None` until it has a transaction.
+    pub(crate) known: Option<Box<Known>>,
 }
 
 /// A hash index of the first `indexed_count` writes of the batch. It stops at the first deletion of a range.
@@ -83,12 +83,17 @@ impl Round {
     }
 
     /// Begins an entry. Peers cut their rounds differently, so a bound that decides an outcome counts from here.
-    pub fn begin_entry(&mut self) {
+    pub fn begin_entry(&mut self, known: Option<Box<Known>>) {
         self.moved_bytes = 0;
         self.feeds = None;
         self.commits.clear();
         self.expired.clear();
-        self.remembered.clear();
+        self.known = known;
+    }
+
+    /// Returns what is known of the region now, for its next entry.
+    pub fn end_entry(&mut self) -> Option<Box<Known>> {
+        self.known.take()
     }
 
     /// Returns the value of an engine key after this round's writes.
@@ -104,22 +109,6 @@ impl Round {
                     KvOp::Delete { .. } | KvOp::DeleteRange { .. } => Ok(None),
                 }
             }
-        }
-    }
-
-    /// Does the same for a row that each command of an entry reads, and asks the engine only once. During an entry, nothing but
-    /// the round may change that row.
-    pub(crate) fn get_often(
-        &mut self,
-        engine: &dyn KvEngine,
-        key: [u8; FIXED_LEN],
-    ) -> engine::Result<Option<Bytes>> {
-        match (self.find(&key), self.remembered.iter().find(|(known, _)| *known == key)) {
-            (KeyState::Untouched, Some((_, value))) => Ok(value.clone()),
-            (KeyState::Untouched, None) => {
-                engine.get(&key).inspect(|it| self.remembered.push((key, it.clone())))
-            }
-            (KeyState::Write(_) | KeyState::Deleted, _) => self.get(engine, &key),
         }
     }
 
@@ -182,7 +171,6 @@ impl Round {
     /// Empties the round. The batch keeps the memory that [`KvBatch::clear`] allows.
     pub fn clear(&mut self) {
         self.batch.clear();
-        self.remembered.clear();
         self.places.clear();
         self.overlay = Overlay::default();
     }

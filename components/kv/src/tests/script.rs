@@ -24,7 +24,7 @@ use crate::{
     command::{self, Scope},
     read::{self, ReadScope},
     session::{ForgottenReset, Sessions},
-    testing::engine_with,
+    testing::{engine_with, survey},
 };
 
 #[test]
@@ -125,6 +125,7 @@ impl Machine {
 
     fn set(&mut self, words: &Words<'_>) -> String {
         let number = |name| words.named(name).map(|value| value.parse::<u64>().unwrap());
+        self.round.known = None;
         self.region_id = number("region").map_or(self.region_id, RegionId);
         self.term = number("term").map_or(self.term, Term);
         self.clock = number("clock").map_or(self.clock, WallTime);
@@ -177,7 +178,8 @@ impl Machine {
     }
 
     fn transact(&mut self, words: &Words<'_>) -> String {
-        self.round.begin_entry();
+        let known = self.round.end_entry();
+        self.round.begin_entry(known);
         if let Some(command) = txn::parse_command(words).map(Command::from) {
             return command::check(&command)
                 .map_or_else(|invalid| format!("invalid: {invalid}"), |()| self.apply(&command, None));
@@ -212,6 +214,7 @@ impl Machine {
         }
         self.engine.write(self.round.batch()).unwrap();
         self.round.clear();
+        survey(&mut self.round, &self.range, &*self.engine);
     }
 }
 

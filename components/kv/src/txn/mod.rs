@@ -8,6 +8,7 @@ mod archive;
 pub mod codec;
 mod collect;
 mod finish;
+mod known;
 mod lock_keys;
 mod prewrite;
 mod read;
@@ -25,6 +26,7 @@ use self::rows::Rows;
 pub use self::{
     archive::Deletions,
     collect::Search,
+    known::{Known, Survey},
     read::{find_locks, page},
     rows::{find_holder, is_locked},
 };

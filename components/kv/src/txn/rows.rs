@@ -10,7 +10,7 @@ use types::{
 };
 
 use super::{
-    SafePoint,
+    Known, SafePoint,
     codec::{self, LockRow, StatusRecord, Value, Version},
 };
 use crate::{
@@ -83,9 +83,7 @@ impl<'a> Rows<'a> {
     pub(super) fn newest(&mut self, key: &[u8]) -> Result<Option<Version>> {
         let newest = self.get(TxnRow::Newest, key, None, Version::decode)?;
         // The command that archives a key writes the archive point, which follows the key through splits and merges.
-        if newest.is_some()
-            || self.round.get_often(self.engine, keys::archive_point_key(self.region_id))?.is_none()
-        {
+        if newest.is_some() || self.point(keys::archive_point_key(self.region_id), Ok)?.is_none() {
             return Ok(newest);
         }
         self.get(TxnRow::Archived, key, None, Version::decode)
@@ -114,6 +112,10 @@ impl<'a> Rows<'a> {
     ) -> Result<Option<Ending>> {
         if let Some(newest) = newest.filter(|newest| newest.start_ts == start_ts) {
             return Ok(Some(Ending::Committed(newest.commit_ts)));
+        }
+        if !self.known().may_have_record(start_ts) {
+            debug_assert!(!matches!(self.status_record(key, start_ts), Ok(Some(_))), "the bound holds");
+            return Ok(None);
         }
         let commit_ts = self.status_record(key, start_ts)?.map(|record| record.commit_ts);
         Ok(commit_ts.map(|ts| if ts.is_zero() { Ending::RolledBack } else { Ending::Committed(ts) }))
@@ -301,6 +303,9 @@ impl<'a> Rows<'a> {
     pub(super) fn write(self) {
         self.round.moved_bytes += self.moved_bytes;
         self.round.commits.extend(self.commits);
+        if let Some(known) = &mut self.round.known {
+            self.changes.keys().for_each(|key| known.on_write(key));
+        }
         let batch = self.round.batch_mut();
         for (key, value) in self.changes {
             match value {
@@ -310,12 +315,26 @@ impl<'a> Rows<'a> {
         }
     }
 
+    fn known(&mut self) -> &mut Known {
+        self.round.known.get_or_insert_default()
+    }
+
     fn point<T>(
         &mut self,
         engine_key: [u8; FIXED_LEN],
         decode: impl FnOnce(Option<Bytes>) -> std::result::Result<T, Malformed>,
     ) -> Result<T> {
-        let row = self.round.get_often(self.engine, engine_key)?;
+        let row = if let Some(row) = self.known().find_point(engine_key) {
+            debug_assert!(
+                !self.round.get(self.engine, &engine_key).is_ok_and(|it| it != row),
+                "it is current"
+            );
+            row
+        } else {
+            let row = self.round.get(self.engine, &engine_key)?;
+            self.known().keep_point(engine_key, row.clone());
+            row
+        };
         decode(row).map_err(|malformed| Error::corruption(self.region_id, &[], malformed))
     }
 

@@ -12,6 +12,7 @@ use kv::{
     command::{Scope, fence},
     keys,
     session::ForgottenReset,
+    txn::Known,
 };
 use types::{
     Command, Digest, DigestCommand, Entry, EntryKind, Index, Instant, LogPosition, Outcome, Region, RegionId,
@@ -46,6 +47,8 @@ pub(crate) struct Applier {
     pub(crate) sizing: Option<Box<Sizing>>,
     /// `None` until a client's session is needed.
     pub(super) sessions: Option<Box<OpenSessions>>,
+    /// `None` until a transaction writes.
+    pub(super) known: Option<Box<Known>>,
     pub(super) journal: Option<Box<Journal>>,
     /// Only on the leader of a region in a feed, while values expire there.
     pub(super) upcoming: Option<Box<Upcoming>>,
@@ -112,6 +115,7 @@ impl Applier {
             region: known.unwrap_or_else(|| Arc::new(row.region)),
             sizing: None,
             sessions: None,
+            known: None,
             state,
             view,
             is_region_changed: true,
@@ -258,7 +262,7 @@ impl Applier {
         let mut responders = responders.drain(..);
         let has_session = command.requests.iter().any(|request| request.session.is_some());
         let token = Token::new(&self.region, self.state.position);
-        round.begin_entry();
+        round.begin_entry(self.known.take());
         let (region, mut capture) = (Arc::clone(&self.region), self.begin_capture(round));
         for request in command.requests {
             let fence = self.closing_fence.clone();
@@ -284,6 +288,7 @@ impl Applier {
                 effects.answer(self.region.id, request, result, responder, token);
             }
         }
+        self.known = round.end_entry();
         if has_session {
             let sessions =
                 OpenSessions::of(self.region.id, &mut self.sessions, engine, &mut effects.sessions)?;
@@ -364,6 +369,7 @@ impl Applier {
     }
 
     pub(crate) fn set_region(&mut self, region: Region) {
+        self.known.take_if(|_| region.range != self.region.range);
         self.region = Arc::new(region);
         self.is_region_changed = true;
     }

@@ -16,7 +16,10 @@ mod sessions;
 mod size;
 mod timetable;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use actor::{Clock, Now, Worker, give_back};
 use engine::{KvEngine, StoreIdent};
@@ -41,7 +44,10 @@ use crate::{
     ledger::Ledger,
     limits::{CACHED_REGIONS_MAX, ENGINE_SNAPSHOT_OVERDUE, TOKEN_LOOK_INTERVAL},
     load::Loads,
-    mail::{AppliedNotice, ApplyMail, CommittedEntries, Hashing, JournalMail, OperationMail, RaftMail},
+    mail::{
+        AppliedNotice, ApplyMail, CollectorMail, CommittedEntries, Hashing, JournalMail, OperationMail,
+        RaftMail,
+    },
     ports::PlacementClient,
     router::Router,
     shared::{Shared, parts},
@@ -285,6 +291,10 @@ impl ApplyWorker {
             let Some(applier) = self.regions.get_mut(&region_id) else { continue };
             let region = applier.publish(&self.parts.directory);
             self.postponed_counts.count_or_postpone(self.now, applier, &self.parts);
+            if let Some(survey) = applier.known.as_mut().and_then(|it| it.begin_survey(&applier.region.range))
+            {
+                self.parts.router.collector.send(CollectorMail::Survey(Arc::clone(&applier.region), survey));
+            }
             let last_command = applier.last_command();
             let notice = AppliedNotice { region_id, position: applier.position(), region, last_command };
             notices[self.parts.router.raft_at(region_id)].push(notice);

@@ -2,7 +2,8 @@
 //! proposes the removal of what it finds. A region with nothing to remove stays asleep.
 //!
 //! It also gathers the reports of dead rows that scans have passed, so that many scans cause one search. It archives deletions
-//! itself, and passes expired values on to the remover. On a follower it sends both to the leader's collector.
+//! itself, and passes expired values on to the remover. On a follower it sends both to the leader's collector. When it has nothing
+//! else to do, it surveys status records for the appliers.
 
 use std::{
     collections::{BTreeMap, VecDeque, btree_map::Entry},
@@ -13,7 +14,7 @@ use actor::{Now, Worker};
 use engine::KvEngine;
 use kv::{
     read::Budget,
-    txn::{Deletions, Search},
+    txn::{Deletions, Search, Survey},
 };
 use telemetry::names;
 use types::{
@@ -59,6 +60,7 @@ pub(crate) struct Collector {
     passed: BTreeMap<(RegionId, DeadKind), (KeyRange, Timestamp)>,
     /// The time at which each of them is due, ascending.
     passed_times: VecDeque<(Instant, (RegionId, DeadKind))>,
+    surveys: VecDeque<Running>,
     running: Option<Running>,
     is_archive_next: bool,
     /// `None` until there is a safe point.
@@ -79,6 +81,7 @@ struct Running {
 enum Job {
     Collect(Goal, Search),
     Archive(Deletions),
+    Survey(Survey),
 }
 
 impl Worker for Collector {
@@ -89,6 +92,9 @@ impl Worker for Collector {
             match mail {
                 CollectorMail::Look => self.next_look = Some(now.monotonic),
                 CollectorMail::Passed(rows) => self.on_passed(now.monotonic, rows),
+                CollectorMail::Survey(region, survey) => {
+                    self.surveys.push_back(Running { region, job: Job::Survey(survey), is_removing: false });
+                }
                 CollectorMail::Removed(Some(count)) => {
                     metrics::counter!(names::TXN_COLLECTED).increment(count as u64);
                     self.running.iter_mut().for_each(|running| running.is_removing = false);
@@ -114,7 +120,7 @@ impl Worker for Collector {
     fn deadline(&self) -> Option<Instant> {
         match &self.running {
             Some(running) => (!running.is_removing).then_some(self.next_slice),
-            None if self.due.is_empty() => self
+            None if self.due.is_empty() && self.surveys.is_empty() => self
                 .passed_times
                 .front()
                 .map(|(at, _)| self.next_slice.max(*at))
@@ -136,6 +142,7 @@ impl Collector {
             due,
             passed,
             passed_times,
+            surveys: VecDeque::new(),
             running: None,
             is_archive_next: false,
             next_look: None,
@@ -185,7 +192,7 @@ impl Collector {
     fn next_job(&mut self, now: Instant) -> Option<Running> {
         self.is_archive_next = !self.is_archive_next || self.due.is_empty();
         let archive = if self.is_archive_next { self.take_report(now) } else { None };
-        archive.or_else(|| self.due.pop().map(Running::new))
+        archive.or_else(|| self.due.pop().map(Running::new)).or_else(|| self.surveys.pop_front())
     }
 
     /// Takes the next report that is due. Returns its job, unless that is another actor's.
@@ -213,15 +220,15 @@ impl Collector {
 
     fn run_slice(&mut self, now: Instant, mut running: Running) {
         let (parts, region_id) = (&self.parts, running.region.id);
-        let (snapshot, mut budget) =
-            (parts.kv.snapshot(), Budget::new(parts.ledger.slice_bytes(COUNT_SLICE_BYTES)));
+        let mut budget = Budget::new(parts.ledger.slice_bytes(COUNT_SLICE_BYTES));
         let found = match &mut running.job {
             Job::Collect(_, search) => {
-                search.advance(&*snapshot, &mut budget).map(|it| it.map(TxnCommand::Collect))
+                search.advance(&*parts.kv.snapshot(), &mut budget).map(|it| it.map(TxnCommand::Collect))
             }
             Job::Archive(deletions) => {
-                deletions.advance(&*snapshot, &mut budget).map(|it| it.map(TxnCommand::Archive))
+                deletions.advance(&*parts.kv.snapshot(), &mut budget).map(|it| it.map(TxnCommand::Archive))
             }
+            Job::Survey(survey) => survey.advance(&*parts.kv.bulk_snapshot(), &mut budget).map(|()| None),
         };
         match found {
             Ok(Some(command)) => {
@@ -246,7 +253,8 @@ impl Collector {
                     self.searched.insert(region_id, *goal);
                 }
                 Job::Archive(deletions) if deletions.is_done() => {}
-                Job::Collect(..) | Job::Archive(_) => self.running = Some(running),
+                Job::Survey(survey) if survey.is_done() => {}
+                Job::Collect(..) | Job::Archive(_) | Job::Survey(_) => self.running = Some(running),
             },
             Err(error) => _ = parts.error_handler.note(region_id, &error),
         }

@@ -1,9 +1,11 @@
 //! The mail of the background jobs.
 
+use std::sync::Arc;
+
 use engine::{FileReader, KvSnapshot, LifecycleRecord};
-use kv::{keys::EngineRange, rows::Walk};
+use kv::{keys::EngineRange, rows::Walk, txn::Survey};
 use types::{
-    ClusterVersion, Digest, Instant, KeyRange, RegionId, StoreId,
+    ClusterVersion, Digest, Instant, KeyRange, Region, RegionId, StoreId,
     feed::{JournalAnswer, JournalCall},
 };
 use xxhash_rust::xxh3::Xxh3;
@@ -63,6 +65,8 @@ pub(crate) enum CollectorMail {
     Look,
     /// A scan has passed many dead rows, here or on a follower.
     Passed(DeadRows),
+    /// The region's applier wants this done, whenever there is time.
+    Survey(Arc<Region>, Survey),
     /// The number of marks that a removal has named; `None`: it has failed.
     Removed(Option<usize>),
 }

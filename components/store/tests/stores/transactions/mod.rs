@@ -2,6 +2,7 @@
 
 mod costs;
 mod followers;
+mod records;
 mod restores;
 
 use std::time::Duration;
