@@ -7,6 +7,8 @@ use check::history::Violation;
 use proto::{kvrpcpb as kv, tikvpb::tikv_client::TikvClient};
 use tests::{Cluster, Fsync, Load, Options, Tail, Verb, eventually};
 
+use crate::bench::Bench;
+
 const KEYS: u64 = 12;
 const CLIENTS: u64 = 8;
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -79,6 +81,29 @@ async fn lose_power_under_load(fsync: Option<Fsync>) -> Result<Aftermath> {
 async fn what_was_acknowledged_survives_a_power_loss_of_every_store() -> Result<()> {
     assert_eq!(lose_power_under_load(None).await?, Aftermath::Whole);
     Ok(())
+}
+
+/// Under this load, followers hold committed entries that they have not applied, and have not heard of the last commits.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn puts_over_many_regions_survive_a_kill_and_a_power_loss() -> Result<()> {
+    let mut cluster = start().await?;
+    let (region_count, concurrency) = script::by_tier((32, 32), (1_000, 512));
+    let load = format!("put --keys 100k --regions {region_count} --concurrency {concurrency}");
+    let flags = "--verify --duration 1h --errors-max 100% --yes";
+    let mut bench = Bench::start(&format!("{load} {flags} --addr {}", cluster.addresses().join(",")))?;
+    bench.prints_second(true).await?;
+    cluster.kill(0)?;
+    // The first line may be of a second that began before the kill.
+    bench.prints_second(true).await?;
+    bench.prints_second(true).await?;
+    cluster.spawn(0)?;
+    cluster.store_id(0).await?;
+    bench.prints_second(true).await?;
+    cluster.lose_power(Tail::Missing)?;
+    bench.prints_second(false).await?;
+    (0..3).try_for_each(|at| cluster.spawn(at))?;
+    bench.prints_second(true).await?;
+    bench.end_verified().await
 }
 
 /// Returns the length of a store's write-ahead log.
