@@ -24,6 +24,8 @@ pub(crate) const CLUSTER: ClusterId = ClusterId(7_000_000_000_000_000_007);
 
 /// The virtual time between two batches of requests.
 const STEP_MS: u64 = 8;
+/// The virtual time after which followers know the last commit index.
+const COMMITS_KNOWN_MS: u64 = 440;
 
 const FIRST: StoreId = StoreId(bootstrap::FIRST_ID);
 const CHILDREN_PER_SPLIT: usize = 1_998;
@@ -136,7 +138,7 @@ impl<'a> Cluster<'a> {
 
     /// Lets the followers apply all writes, and moves these into table files, so that no cost is left for later.
     pub(crate) fn flush(&mut self) -> Result<()> {
-        self.pass(200)?;
+        self.pass(COMMITS_KNOWN_MS)?;
         let stores = Arc::clone(&self.stores);
         Ok(self.stages.run(Stage::Engine, move || stores.values().try_for_each(Store::flush))?)
     }
