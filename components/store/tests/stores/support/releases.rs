@@ -48,7 +48,8 @@ fn appends_of_put(cluster: &mut Cluster) -> Vec<RaftEnvelope> {
         .filter(|it| it.from.store_id == FIRST)
         .cloned()
         .collect();
-    cluster.advance(millis(200));
+    // Followers learn the commit index late.
+    cluster.advance(millis(500));
     appends
 }
 

@@ -62,7 +62,7 @@ fn a_new_leader_has_not_applied_an_entry_of_the_old_one() {
     assert_eq!(consumer.drain(&mut cluster).as_deref(), Ok("a=late"));
 }
 
-/// The changes of one key lie under three anchors, some with the same timestamp, and each page ends after one of them.
+/// The changes of one key lie under three anchors, and each page ends after one of them.
 #[test]
 fn the_changes_of_a_key_lie_in_several_regions() {
     let mut cluster = with_feed(KeyRange::ALL);
@@ -73,6 +73,19 @@ fn the_changes_of_a_key_lie_in_several_regions() {
     let child = split(&mut cluster, "x");
     ["5", "6"].into_iter().for_each(|value| run(&mut cluster, child, put("z", value)));
     assert_eq!(consumer.drain(&mut cluster).as_deref(), Ok("z=1 z=2 z=3 z=4 z=5 z=6"));
+}
+
+#[test]
+fn a_page_ends_among_the_changes_of_one_timestamp() {
+    let mut cluster = with_feed(KeyRange::ALL);
+    let mut consumer = Consumer::begin(&mut cluster, KeyRange::ALL);
+    let commits = ["y", "z"].map(|key| prewrite(&mut cluster, CHILD, key, MutationKind::Put, "1"));
+    let commit_ts = timestamp(&cluster);
+    for commit in commits {
+        let TxnCommand::Commit(commit) = commit else { panic!("it is a commit") };
+        run(&mut cluster, CHILD, TxnCommand::Commit(Commit { commit_ts, ..commit }));
+    }
+    assert_eq!(consumer.drain(&mut cluster).as_deref(), Ok("y=1 z=1"));
 }
 
 #[test]
@@ -87,13 +100,20 @@ fn a_write_is_proposed_behind_the_feed_before_that_is_applied() {
     assert_eq!((cluster.finish(pending), cluster.stored(FIRST, "b")), (Err(Error::StaleTerm), None));
 }
 
-/// The store's own timestamp is older than the one at which the watch begins.
+/// The leader chooses the timestamp of a commit in one phase, and its own is older than the one at which the watch begins.
 #[test]
 fn a_write_follows_the_start_of_a_watch_at_once() {
     let mut cluster = with_feed(KeyRange::ALL);
     run(&mut cluster, CHILD, put("z", "before"));
+    let request = Prewrite {
+        mutations: vec![Mutation { key: "z".into(), value: "after".into(), ..Mutation::default() }],
+        primary: "z".into(),
+        start_ts: timestamp(&cluster),
+        is_one_phase: true,
+        ..Prewrite::default()
+    };
     let mut consumer = Consumer::begin(&mut cluster, KeyRange::ALL);
-    run(&mut cluster, CHILD, put("z", "after"));
+    run(&mut cluster, CHILD, TxnCommand::Prewrite(request));
     assert_eq!(consumer.drain(&mut cluster).as_deref(), Ok("z=after"));
 }
 
