@@ -291,10 +291,7 @@ impl ApplyWorker {
             let Some(applier) = self.regions.get_mut(&region_id) else { continue };
             let region = applier.publish(&self.parts.directory);
             self.postponed_counts.count_or_postpone(self.now, applier, &self.parts);
-            if let Some(survey) = applier.known.as_mut().and_then(|it| it.begin_survey(&applier.region.range))
-            {
-                self.parts.router.collector.send(CollectorMail::Survey(Arc::clone(&applier.region), survey));
-            }
+            applier.request_survey(&self.parts);
             let last_command = applier.last_command();
             let notice = AppliedNotice { region_id, position: applier.position(), region, last_command };
             notices[self.parts.router.raft_at(region_id)].push(notice);
@@ -337,6 +334,13 @@ impl ApplyWorker {
 }
 
 impl Applier {
+    /// Hands the collector the survey of status records, if it is due. The engine has all that is applied.
+    fn request_survey(&mut self, parts: &Parts) {
+        if let Some(survey) = self.known.as_mut().and_then(|known| known.begin_survey(&self.region.range)) {
+            parts.router.collector.send(CollectorMail::Survey(Arc::clone(&self.region), survey));
+        }
+    }
+
     /// Hands the region's rows to the scrubber. The engine has all that is applied, which ends with the command.
     pub(crate) fn begin_digest(&self, command: DigestCommand, parts: &Parts) {
         let DigestCommand { began, is_urgent, skips_files } = command;
