@@ -43,6 +43,9 @@ const CANDIDATES_MAX: usize = 20;
 /// The bytes a second of entries and snapshots that arrive, for each replica.
 const BYTES_PER_REPLICA: u64 = 128;
 
+/// The further ones for each follower of placement, with a feed. The bound of timestamps then rises twice a second, by an entry of 150 bytes.
+const BYTES_PER_FOLLOWER_WITH_FEED: u64 = 300;
+
 /// Takes the clients off the network, until the stores have been quiet for a window.
 pub(super) fn check(scene: &mut Scene) -> Result<(), Violation> {
     scene.world.note(format_args!("the clients leave"));
@@ -65,11 +68,9 @@ fn find_excess(Scene { world, care, feeds, .. }: &Scene, before: Counters) -> Op
     let stores = || world.hosts().filter_map(|host| world.store(host));
     let replica_count: u64 = stores().map(|store| store.regions().len() as u64).sum();
     let link_count = host_count * (host_count - 1);
-    let confirming_count = if feeds.is_some() && !world.has_lease_reads() {
-        stores().filter_map(|store| store.region(RegionId::PLACEMENT)).skip(1).count() as u64
-    } else {
-        0
-    };
+    let followers = stores().filter_map(|store| store.region(RegionId::PLACEMENT)).skip(1);
+    let with_feed_count = if feeds.is_some() { followers.count() as u64 } else { 0 };
+    let confirming_count = if world.has_lease_reads() { 0 } else { with_feed_count };
     let serving = Majorities::default().look(world, |_| None);
     let is_waiting = |host, id| {
         care.has_operation(id) || (world.has_faulty_link(host) && serving.iter().all(|it| it.id != id))
@@ -78,7 +79,7 @@ fn find_excess(Scene { world, care, feeds, .. }: &Scene, before: Counters) -> Op
         (
             "bytes of entries and snapshots",
             after.payload_bytes - before.payload_bytes,
-            BYTES_PER_REPLICA * replica_count,
+            BYTES_PER_REPLICA * replica_count + BYTES_PER_FOLLOWER_WITH_FEED * with_feed_count,
         ),
         (
             "messages about regions",
