@@ -3,6 +3,7 @@
 use std::{env, path::PathBuf, process::Command};
 
 use anyhow::{Context, Result, ensure};
+use rustix::process::Signal;
 use serde_json::Value;
 use tests::{Cluster, Golden, Load, Options, binary, eventually};
 use types::ClusterVersion;
@@ -179,7 +180,9 @@ async fn a_cluster_below_version_4_is_not_rolled_but_migrated_when_all_its_store
         let refused = cluster.sheaf("upgrade status", REFUSED).await?.error;
         ensure!(refused.contains(&format!("the cluster runs at version {format}")), "{refused}");
 
-        cluster.stop(0).await?;
+        // `Cluster::stop` would ask `store ok-to-stop`, which refuses this cluster too.
+        cluster.signal(0, Signal::TERM)?;
+        ensure!(cluster.wait(0)?.success());
         cluster.install(0, &binary()?);
         cluster.spawn(0)?;
         ensure!(cluster.wait(0)?.code() == Some(REFUSED) && format_of(&cluster, 0)? == format);
