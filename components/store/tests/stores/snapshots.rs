@@ -331,6 +331,25 @@ fn a_transfer_goes_on_from_where_its_connection_broke() {
 }
 
 #[test]
+fn rows_before_an_unreadable_one_are_sent_again_only_once_it_can_be_read() {
+    let value = "v".repeat(2_048);
+    let mut cluster = without_the_third_for_long(&value);
+    let set_row = |cluster: &Cluster, row: &[u8]| {
+        [FIRST, SECOND]
+            .into_iter()
+            .for_each(|store| crate::quarantine::overwrite(cluster, store, "key-290", row));
+    };
+    set_row(&cluster, b"\xff\xff\xff");
+    cluster.heal(THIRD);
+    cluster.advance(Duration::from_secs(20));
+    assert!(matches!(header_count(&cluster), 1..=2), "one for each sender, not {}", header_count(&cluster));
+
+    set_row(&cluster, b"\0mended");
+    cluster.advance(Duration::from_secs(10));
+    assert_eq!(cluster.stored(THIRD, "key-290").as_deref(), Some(b"mended".as_slice()));
+}
+
+#[test]
 fn a_stalled_transfer_of_large_values_leaves_memory_for_writes() {
     let mut cluster = without_the_third_for_long("small");
     cluster.is_forgetful = true;

@@ -30,7 +30,8 @@ use std::{
 
 use actor::{Clock, Now, Worker};
 use engine::KvEngine;
-use types::{Instant, Pacer, RegionId, StoreId};
+use kv::rows::Walk;
+use types::{Instant, KeyRange, Pacer, RegionId, StoreId};
 
 pub(crate) use self::install::delete_stray_files;
 pub(super) use self::{
@@ -97,6 +98,8 @@ pub(crate) struct SnapshotWorker {
     next_id: u64,
     sending: BTreeMap<u64, Sending>,
     queue: Queue,
+    /// The regions whose last transfer met rows that it could not read, each with its range then, and the position.
+    unreadable: BTreeMap<RegionId, (KeyRange, Walk)>,
     receiving: BTreeMap<(StoreId, u64), Receiving>,
     /// The last transfers that other stores have begun: a header that arrives twice must not begin one again.
     begun: VecDeque<(StoreId, u64)>,
@@ -122,6 +125,7 @@ impl SnapshotWorker {
             next_id,
             sending: BTreeMap::new(),
             queue: Queue::default(),
+            unreadable: BTreeMap::new(),
             receiving: BTreeMap::new(),
             begun: VecDeque::new(),
             is_disk_full: false,

@@ -133,7 +133,9 @@ impl SnapshotWorker {
     fn start(&mut self, now: Instant, wanted: Wanted) {
         let snapshot = self.parts.kv.bulk_snapshot();
         self.next_id += 1;
-        match read_header(self.next_id, &wanted, &*snapshot) {
+        let header = read_header(self.next_id, &wanted, &*snapshot)
+            .and_then(|header| header.map(|it| self.retry_unreadable(it, &*snapshot)).transpose());
+        match header {
             Ok(Some(header)) => {
                 tracing::info!(
                     region = wanted.region_id.0,
@@ -167,6 +169,20 @@ impl SnapshotWorker {
                 self.report(wanted.region_id, wanted.to, SnapshotOutcome::Failed);
             }
         }
+    }
+
+    /// Reads the chunk at which the region's last transfer failed. Otherwise each attempt would send all rows before it again.
+    fn retry_unreadable(
+        &mut self,
+        header: SnapshotHeader,
+        snapshot: &dyn KvSnapshot,
+    ) -> Result<SnapshotHeader, kv::Error> {
+        let region = &header.region;
+        if let Some((_, walk)) = self.unreadable.get(&region.id).filter(|(range, _)| *range == region.range) {
+            walk.clone().read(snapshot, self.chunk_bytes())?;
+        }
+        self.unreadable.remove(&region.id);
+        Ok(header)
     }
 
     /// Returns the walk over the rows to send. A value is left out only if it has expired by both clocks, for either may be
@@ -323,8 +339,10 @@ impl SnapshotWorker {
                 Some(chunk)
             }
             Err(error) => {
-                if let SourceError::Rows(error) = &error {
-                    self.parts.error_handler.note(sending.header.region.id, error);
+                if let SourceError::Rows(error, walk) = &error {
+                    let region = &sending.header.region;
+                    self.parts.error_handler.note(region.id, error);
+                    self.unreadable.insert(region.id, (region.range.clone(), walk.clone()));
                 }
                 self.fail(id, &error.to_string());
                 None

@@ -9,7 +9,7 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 use engine::{KvEngine, KvSnapshot, Spool};
-use kv::rows::Walk;
+use kv::rows::{Slice, Walk};
 
 pub(super) enum Source {
     Engine {
@@ -39,9 +39,9 @@ pub(super) struct Spooled {
 
 #[derive(Debug, thiserror::Error)]
 pub(super) enum SourceError {
-    /// Only this one may mean that the replica is corrupt.
-    #[error(transparent)]
-    Rows(kv::Error),
+    /// Only this one may mean that the replica is corrupt. The walk is at the chunk that failed.
+    #[error("{0}")]
+    Rows(kv::Error, Walk),
     #[error(transparent)]
     Spool(engine::Error),
     #[error("the disk has too little free space")]
@@ -69,7 +69,7 @@ impl Source {
             Source::Engine { rows, .. } => {
                 let at = offset(number, rows.first);
                 let mut walk = rows.starts[at].clone();
-                let slice = walk.read(&*rows.snapshot, rows.chunk_bytes).map_err(SourceError::Rows)?;
+                let slice = rows.read(&mut walk)?;
                 rows.starts.truncate(at + 1);
                 rows.starts.push_back(walk);
                 Ok(slice.pairs)
@@ -99,7 +99,7 @@ impl Source {
             *self = Source::Spool(spooled);
             return Ok(true);
         }
-        let slice = walk.read(&*rows.snapshot, rows.chunk_bytes).map_err(SourceError::Rows)?;
+        let slice = rows.read(&mut walk)?;
         (spooled.end, spooled.size_bytes) = (spooled.end + 1, spooled.size_bytes + slice.size_bytes as u64);
         if spooled.size_bytes > spare_bytes {
             return Err(SourceError::NoRoom);
@@ -111,6 +111,10 @@ impl Source {
 }
 
 impl Rows {
+    fn read(&self, walk: &mut Walk) -> Result<Slice, SourceError> {
+        walk.read(&*self.snapshot, self.chunk_bytes).map_err(|error| SourceError::Rows(error, walk.clone()))
+    }
+
     fn begin_copy(&self, kv: &dyn KvEngine) -> Result<(Spooled, Walk), SourceError> {
         let spool = kv.spool().map_err(SourceError::Spool)?;
         Ok((Spooled { spool, first: self.first, end: self.first, size_bytes: 0 }, self.starts[0].clone()))
