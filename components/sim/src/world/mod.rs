@@ -551,8 +551,9 @@ impl World {
             self.watch_proposals(id, message);
         }
         self.counters.frames += 1;
+        let runs = messages.chunk_by(summary::are_one_window);
         self.counters.region_messages +=
-            messages.iter().map(summary::region_item_count).sum::<usize>() as u64;
+            runs.map(|run| summary::region_item_count(&run[0]) as u64).sum::<u64>();
         self.counters.store_messages +=
             messages.iter().filter(|message| summary::region_item_count(message) == 0).count() as u64;
         self.counters.snapshots += messages.iter().filter(|message| is_snapshot_end(message)).count() as u64;

@@ -122,3 +122,14 @@ pub(super) fn region_item_count(message: &StoreMessage) -> usize {
         | StoreMessage::Placement(_) => 0,
     }
 }
+
+/// Returns whether two neighbours in a frame are appends of one region with entries. They count as one attempt, because their number
+/// follows from the size of an append, which a seed may make tiny. A link that drops large frames loses a window at each reconnection.
+pub(super) fn are_one_window(one: &StoreMessage, other: &StoreMessage) -> bool {
+    let region_of = |message: &StoreMessage| {
+        let StoreMessage::Raft(envelope) = message else { return None };
+        matches!(&envelope.message.body, MessageBody::Append { entries, .. } if !entries.is_empty())
+            .then_some(envelope.region_id)
+    };
+    region_of(one).is_some_and(|region_id| region_of(other) == Some(region_id))
+}
