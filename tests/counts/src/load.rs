@@ -103,7 +103,8 @@ impl Client<'_> {
                 Kind::Txn { key_count } => self.transact(numbers, key_count)?,
             }
         }
-        self.cluster.flush()
+        // The wait before a flush would count the timers of idle regions.
+        if matches!(kind, Kind::Get) { Ok(()) } else { self.cluster.flush() }
     }
 
     fn put(&mut self, numbers: Range<u64>) -> Result<()> {
