@@ -91,3 +91,6 @@ pub(crate) const GATHERED_BYTES_MAX: usize = 16 << 10;
 /// The heartbeat intervals for which a quiet entry's commit index at least waits for an append to carry it. A message of its own costs
 /// a follower nearly as much as an entry, and ends its gathering.
 pub(crate) const COMMIT_STEP_HEARTBEATS: u32 = 2;
+
+/// The bound of that time. The wait is up to twice as long, and a follower asks for the commit index after half a second.
+pub(crate) const COMMIT_STEP_MAX: Duration = Duration::from_millis(200);

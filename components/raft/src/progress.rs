@@ -7,8 +7,8 @@ use types::{Index, Instant, LogPosition, PeerId, Term};
 use crate::{
     Behaviour, Echo, Fortification, PeerStatus, Replication,
     limits::{
-        ANSWER_WAIT_HEARTBEATS, COMMIT_STEP_HEARTBEATS, INFLIGHT_APPENDS_MAX, LAGGING_PAUSE_MAX,
-        PROBE_BYTES_MAX, QUICK_SNAPSHOT_RETRIES,
+        ANSWER_WAIT_HEARTBEATS, COMMIT_STEP_HEARTBEATS, COMMIT_STEP_MAX, INFLIGHT_APPENDS_MAX,
+        LAGGING_PAUSE_MAX, PROBE_BYTES_MAX, QUICK_SNAPSHOT_RETRIES,
     },
 };
 
@@ -268,7 +268,8 @@ impl Progress {
         if !self.is_resting() || self.commit_sent >= commit.min(self.match_index) {
             return Instant::MAX;
         }
-        let step = (Instant::ZERO + behaviour.heartbeat_interval * COMMIT_STEP_HEARTBEATS).0.max(1);
+        let step = (behaviour.heartbeat_interval * COMMIT_STEP_HEARTBEATS).min(COMMIT_STEP_MAX);
+        let step = (Instant::ZERO + step).0.max(1);
         Instant((self.matched_at.0 / step + 2).saturating_mul(step))
     }
 

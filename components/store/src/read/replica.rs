@@ -32,10 +32,11 @@ pub(super) fn find_own_route(
     if *read == ReplicaRead::default() {
         return Ok(None);
     }
-    let mut needed = Index::default();
+    // Until its first reader, a follower may gather committed entries for seconds.
+    let mut needed = if state.has_replica_readers { Index::default() } else { state.commit_index };
     if let Some(token) = &read.token {
         if token.region_id == region.id && token.index > state.applied.index {
-            needed = token.index;
+            needed = needed.max(token.index);
         } else if !Token::new(region, state.applied).includes(token) {
             return Err(Error::DataNotReady(region.id));
         }

@@ -182,6 +182,8 @@ fn a_read_whose_snapshot_is_from_before_the_end_of_a_restore_is_refused() {
     assert_eq!(submit(&mut cluster, RegionId::FIRST, close(OWNER)), Ok(Outcome::Done));
     cluster.advance(Duration::from_secs(1));
     let follower = STORES[1];
+    // The first read from a follower would wait for its committed entries.
+    assert!(is_closed(cluster.read_replica(follower, Query::Get { key: "z".into() })));
     cluster.hang(follower, "apply-0");
     for request in [put(OWNER), fence(OWNER + 1)] {
         assert_eq!(submit(&mut cluster, RegionId::FIRST, request), Ok(Outcome::Done));

@@ -93,6 +93,18 @@ fn followers_learn_of_a_commit_at_once_only_if_clients_read_from_them() {
 }
 
 #[test]
+fn the_first_read_from_a_follower_shows_the_entries_that_it_has_gathered() {
+    let mut cluster = Cluster::three_voters();
+    for text in ["1", "2", "3", "4"] {
+        assert_eq!(cluster.put(FIRST, "a", text), Ok(Outcome::Done));
+    }
+    assert_eq!(cluster.stored(THIRD, "a"), None, "it gathers");
+    let any_state = ReplicaRead { token: Some(Token::default()), staleness_max: None };
+    let pending = start_read(&mut cluster, THIRD, RegionId::FIRST, "a", any_state);
+    assert_eq!(cluster.finish(pending).map(|(answer, _)| answer), value("3"));
+}
+
+#[test]
 fn a_replica_answers_without_its_leader_once_it_has_what_the_client_has_seen() {
     let mut cluster = Cluster::three_voters();
     let token = put(&mut cluster, RegionId::FIRST, "a", "1");
