@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 use tests::{Cluster, Load, Options};
 use tokio::process::Command;
 
@@ -51,6 +51,17 @@ async fn the_allocator_keeps_free_pages_unless_memory_is_scarce_or_the_operator_
             options.rsplit_once("'purge_delay': ").and_then(|(_, rest)| rest.split_whitespace().next());
         assert_eq!(in_force, chosen.or(Some(if is_ample { "30000" } else { "1000" })), "{sizes}{options}");
     }
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_store_starts_through_the_dynamic_loader() -> Result<()> {
+    let (folder, maps) = (tempfile::tempdir()?, fs::read_to_string("/proc/self/maps")?);
+    let loader = maps.split_whitespace().find(|word| word.contains("/ld-")).context("find the loader")?;
+    let mut command = Command::new(loader);
+    command.arg(tests::binary()?).args(["start", "--check", "--single", "--data-dir"]);
+    let ended = command.arg(folder.path().join("data")).env_remove("MIMALLOC_PURGE_DELAY").output().await?;
+    assert!(ended.status.success(), "{}", String::from_utf8_lossy(&ended.stderr));
     Ok(())
 }
 

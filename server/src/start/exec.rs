@@ -1,6 +1,14 @@
 //! The replacement of this process by one with the same arguments, and a further variable in its environment.
 
-use std::{env, io, os::unix::process::CommandExt, path::PathBuf, process::Command, sync::Arc};
+use std::{
+    env,
+    ffi::OsStr,
+    fs, io,
+    os::unix::{ffi::OsStrExt, process::CommandExt},
+    path::PathBuf,
+    process::Command,
+    sync::Arc,
+};
 
 use signal_hook::consts::SIGPIPE;
 
@@ -32,7 +40,12 @@ pub(super) fn with(variable: &str, value: &str) -> io::Error {
         .ok()
         .filter(|path| path.exists())
         .unwrap_or_else(|| PathBuf::from("/proc/self/exe"));
-    let mut arguments = env::args_os();
+    // If the dynamic loader was called by name, it is the program, and only the kernel's list has its arguments.
+    let line = fs::read("/proc/self/cmdline").unwrap_or_default();
+    let listed = line.strip_suffix(&[0]).map(|line| line.split(|byte| *byte == 0).map(OsStr::from_bytes));
+    let arguments: Vec<_> =
+        listed.map_or_else(|| env::args_os().collect(), |it| it.map(Into::into).collect());
+    let mut arguments = arguments.into_iter();
     let name = arguments.next().unwrap_or_default();
     let error = Command::new(program).arg0(name).args(arguments).env(variable, value).exec();
     // The attempt has made SIGPIPE fatal again, and each client that leaves may raise it.
