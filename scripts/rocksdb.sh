@@ -15,8 +15,12 @@ versions=$(grep -A1 -E '^name = "(librocksdb|lz4|zstd)-sys"' Cargo.lock)
 flags=(-std=c++20 -w -fPIC -ffunction-sections -fdata-sections -include cstdint -DNDEBUG -DLZ4 -DZSTD -DOS_LINUX
     -DHAVE_{ALIGNED_NEW,UINT128_EXTENSION} -DROCKSDB_{PLATFORM,LIB_IO}_POSIX -DNPERF_CONTEXT
     -DROCKSDB_{SCHED_GETCPU,AUXV_GETAUXVAL,FALLOCATE,RANGESYNC}_PRESENT)
+# The block cache then charges the bytes that the allocator hands out. They can be a quarter more than those that it asks for.
+flags+=(-DROCKSDB_MALLOC_USABLE_SIZE)
 # Checksums in hardware: processors have had these instructions since 2011.
 [ "$(uname -m)" != x86_64 ] || flags+=(-msse4.2 -mpclmul)
+# RocksDB asks the processor before it uses these.
+[ "$(uname -m)" != aarch64 ] || flags+=(-march=armv8-a+crc+crypto)
 cold='^(utilities|options|test_util|tools|trace_replay|logging|db/wide|table/(adaptive|cuckoo|plain))/'
 cold+='|clock_cache|secondary|readonly|follower|compacted_db|db_impl_(open|debug|experimental)|experimental|repair|dumper'
 cold+='|service_job|picker_(fifo|universal)|import_column|forward_iterator|wal_manager|transaction_log|event_helpers'
