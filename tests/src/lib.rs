@@ -13,6 +13,7 @@
 
 mod bystander;
 mod cluster;
+mod container;
 mod corruption;
 mod faulty;
 mod golden;
@@ -30,6 +31,7 @@ mod wires;
 
 pub use bystander::{Bystander, Waits};
 pub use cluster::{Cluster, Options, binary, eventually, free_address};
+pub use container::Container;
 pub use corruption::{flip_in_file, noise};
 pub use faulty::FaultyMachines;
 pub use golden::{Golden, GoldenFeed, GoldenValue};

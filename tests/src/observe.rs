@@ -49,7 +49,8 @@ impl Cluster {
         })
     }
 
-    fn status_bytes(&self, at: usize, name: &'static str) -> Result<u64> {
+    /// Returns a figure of a process's status, in bytes.
+    pub fn status_bytes(&self, at: usize, name: &'static str) -> Result<u64> {
         let status = fs::read_to_string(format!("/proc/{}/status", self.pid(at)?))?;
         let line = status.lines().find_map(|line| line.strip_prefix(name)).context(name)?;
         let kibibytes: u64 = line.trim().trim_end_matches(" kB").parse()?;

@@ -2,8 +2,13 @@
 
 use std::fs;
 
-use anyhow::{Context, Result};
-use tests::{Cluster, Load, Options};
+use anyhow::{Context, Result, ensure};
+use futures::future::join_all;
+use proto::{
+    kvrpcpb::{KeyRange, RawBatchScanRequest},
+    tikvpb::tikv_client::TikvClient,
+};
+use tests::{Cluster, Container, Load, Options};
 use tokio::process::Command;
 
 #[tokio::test]
@@ -95,4 +100,52 @@ async fn several_workers_of_each_kind_lose_nothing_in_splits_merges_and_kills() 
         cluster.whole(3).await?;
     }
     load.finish().await.map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_store_stays_within_its_container_while_it_catches_up_fills_its_cache_and_answers_large_reads()
+-> Result<()> {
+    let all = [(512, 96), (512, 2), (1_024, 96), (4_096, 96)];
+    for (mebibytes, cores) in script::by_tier(&all[..1], &all[..]) {
+        let container = Container::new(mebibytes << 20, *cores)?;
+        let mut cluster = Cluster::start(container.options()).await?;
+        cluster.settle(3).await?;
+        let client = cluster.client().await?;
+        client.batch_put((0..7_000).map(|number| (format!("a{number:04}"), ""))).await?;
+        client.split((0..16).map(|part| format!("key-{part:02}"))).await?;
+        cluster.kill(2)?;
+        // Each round writes a mebibyte.
+        for round in 0..script::by_tier(mebibytes / 4, *mebibytes) {
+            let pair = |part| {
+                (format!("key-{part:02}-{round:04}"), crate::disks::value(round * 16 + part, 64 << 10))
+            };
+            client.batch_put((0..16).map(pair)).await?;
+        }
+        for at in 0..2 {
+            ensure!(cluster.status_bytes(at, "VmHWM:")? < mebibytes << 20, "store {at} under writes");
+            cluster.kill(at)?;
+        }
+        (0..3).try_for_each(|at| cluster.spawn(at))?;
+        cluster.whole(3).await?;
+        let scan = async |part| {
+            client.scan(client::KeyRange::with_prefix(format!("key-{part:02}").as_bytes()), 10_000).await
+        };
+        join_all((0..16).map(scan)).await.into_iter().try_for_each(|pairs| pairs.map(drop))?;
+        let region = client.find_region("a").await?;
+        let request = RawBatchScanRequest {
+            context: Some(tests::region_context(&region)),
+            ranges: vec![KeyRange { start_key: "a".into(), end_key: "b".into() }; 1_000],
+            each_limit: 7_000,
+            key_only: true,
+            ..RawBatchScanRequest::default()
+        };
+        let mut leader = TikvClient::new(cluster.channel(cluster.leader_of(region.id.0).await?).await?);
+        let refusal =
+            leader.raw_batch_scan(request).await?.into_inner().region_error.context("it is answered")?;
+        ensure!(refusal.server_is_busy.is_none() && refusal.message.contains("fewer"), "{refusal:?}");
+        let peak = cluster.peak_memory_bytes()? >> 20;
+        println!("with {cores} cores a store peaks at {peak} of {mebibytes} MiB");
+        ensure!(peak < *mebibytes);
+    }
+    Ok(())
 }

@@ -9,6 +9,9 @@ const MIB: u64 = 1 << 20;
 /// The memory of a machine that does not tell.
 const MEMORY_BYTES_ASSUMED: u64 = 2_048 * MIB;
 
+/// The memory that a store needs for each core that it uses. Every thread has a stack, and a heap that grows in huge pages.
+const CORE_MEMORY_BYTES: u64 = 256 * MIB;
+
 /// The resources that a process may use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Capacity {
@@ -41,6 +44,7 @@ impl Capacity {
     /// Returns the value of each key that follows the machine. docs/reference/thresholds.md has these rules as a table.
     pub(super) fn values(self) -> [(&'static str, String); 12] {
         let Capacity { cores, memory_bytes, open_files } = self;
+        let cores = cores.min(memory_bytes / CORE_MEMORY_BYTES).max(1);
         let threads = |cores_each: u64, min: u64| (cores / cores_each).clamp(min, 64).to_string();
         let size = |bytes: u64| format!("{}MiB", bytes / MIB);
         let memtable = (memory_bytes / 32).clamp(4 * MIB, 64 * MIB);
@@ -142,6 +146,14 @@ mod tests {
             Some(16 * GIB)
         );
         assert_eq!(memory_bytes(Path::new("/no/such/root")), None);
+    }
+
+    #[test]
+    fn a_small_container_gets_no_more_threads_on_a_large_machine() {
+        let values = |cores, memory_bytes| Capacity { cores, memory_bytes, open_files: 1_024 }.values();
+        assert_eq!(values(96, GIB / 2), values(2, GIB / 2));
+        assert_eq!(values(96, 4 * GIB), values(16, 4 * GIB));
+        assert_ne!(values(16, 4 * GIB), values(8, 4 * GIB));
     }
 
     #[test]
