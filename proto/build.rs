@@ -143,9 +143,15 @@ fn sizes(pool: &DescriptorPool) -> Result<String, Box<dyn Error>> {
                 ("u64".to_owned(), "&[]".to_owned())
             };
             let constructor = if field.is_list() || field.is_map() { "repeated" } else { "single" };
+            let limit = match item.rsplit("::").next().filter(|_| field.is_list()) {
+                Some("Request") => ".up_to(crate::size::COMMANDS_MAX)",
+                Some("KvPair" | "Mutation") => ".up_to(crate::size::PAIRS_MAX)",
+                Some("Bytes") => ".up_to(crate::size::KEYS_MAX)",
+                _ => "",
+            };
             writeln!(
                 text,
-                "        crate::size::Field::{constructor}::<{item}>({}, {inside}),",
+                "        crate::size::Field::{constructor}::<{item}>({}, {inside}){limit},",
                 field.number()
             )?;
         }

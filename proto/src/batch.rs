@@ -14,13 +14,10 @@ use types::RegionId;
 
 use crate::{
     fields::{Value, next_field, take_number},
-    size::{self, Excessive, Grows, REQUEST_ITEMS_BYTES_MAX, SMALL_REQUEST_BYTES},
+    size::{self, COMMANDS_MAX, Excessive, Grows, REQUEST_ITEMS_BYTES_MAX, SMALL_REQUEST_BYTES},
     tikvpb::{BatchCommandsResponse, batch_commands_request::Request, batch_commands_response::Response},
     trim::DROPPED_FIELD,
 };
-
-/// The most requests in one message: more would not fit into memory once they are decoded.
-const REQUESTS_MAX: usize = REQUEST_ITEMS_BYTES_MAX / size_of::<Request>();
 
 /// The most requests that stock clients put into one message.
 const REQUESTS_USUAL: usize = 128;
@@ -76,7 +73,7 @@ impl Requests {
     /// Finds the requests of a message, and their ids.
     pub fn parse(message: Bytes) -> Result<Requests, Unreadable> {
         fn push<T>(items: &mut Vec<T>, item: T) -> Result<(), Excessive> {
-            (items.len() < REQUESTS_MAX).then(|| items.push(item)).ok_or(Excessive)
+            (items.len() < COMMANDS_MAX).then(|| items.push(item)).ok_or(Excessive)
         }
         let (mut places, mut ids) = (Vec::with_capacity(REQUESTS_USUAL), Vec::with_capacity(REQUESTS_USUAL));
         let (mut rest, mut dropped) = (&message[..], Vec::new());
@@ -274,7 +271,7 @@ mod tests {
         }
         assert_eq!(ids_of(&[0x0a, 0]), Err(Unreadable::Unpaired { request_count: 1, id_count: 0 }));
         for item in [[0x0a, 0], [0x10, 0]] {
-            assert_eq!(ids_of(&item.repeat(REQUESTS_MAX + 1)), Err(Excessive.into()));
+            assert_eq!(ids_of(&item.repeat(COMMANDS_MAX + 1)), Err(Excessive.into()));
         }
     }
 

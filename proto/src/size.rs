@@ -8,9 +8,14 @@
 
 use crate::fields::{Value, next_field};
 
-/// The most bytes of memory for the items of one request's repeated fields: 50,000 commands, 100,000 pairs or 500,000
-/// keys. Clients send up to 128 commands at once, and frames of other stores are smaller, too.
-pub const REQUEST_ITEMS_BYTES_MAX: usize = 16 << 20;
+/// The most bytes of memory for the items of all repeated fields of one request. Clients send up to 128 commands at once, and
+/// frames of other stores are smaller, too.
+pub const REQUEST_ITEMS_BYTES_MAX: usize = 20 << 20;
+
+/// The most items of one list. Each such list fits that memory.
+pub(crate) const COMMANDS_MAX: usize = 50_000;
+pub(crate) const PAIRS_MAX: usize = 100_000;
+pub(crate) const KEYS_MAX: usize = 500_000;
 
 /// The greatest size in memory of an item of a repeated field.
 const ITEM_BYTES_MAX: usize = 1_280;
@@ -35,6 +40,7 @@ pub struct Field {
     number: u32,
     /// The memory of one item, without the part that `inside` counts. Zero if the field is not repeated.
     item_bytes: usize,
+    count_max: usize,
     /// The fields of the message in this field.
     inside: &'static [Field],
 }
@@ -44,20 +50,33 @@ impl Field {
     #[must_use]
     pub const fn repeated<T>(number: u32, inside: &'static [Field]) -> Field {
         assert!(size_of::<T>() <= ITEM_BYTES_MAX, "small requests are not looked through");
-        Field { number, item_bytes: size_of::<T>(), inside }
+        Field { number, item_bytes: size_of::<T>(), count_max: usize::MAX, inside }
     }
 
     /// Returns a field of the message `T` that has repeated fields.
     #[must_use]
     pub const fn single<T>(number: u32, inside: &'static [Field]) -> Field {
-        Field { number, item_bytes: 0, inside }
+        Field { number, item_bytes: 0, count_max: usize::MAX, inside }
+    }
+
+    /// Limits the items of a repeated field.
+    #[must_use]
+    pub const fn up_to(self, count_max: usize) -> Field {
+        Field { count_max, ..self }
+    }
+
+    /// Returns whether a message, whose items need this memory, has too many in this field.
+    fn is_too_long(&self, mut message: &[u8], bytes: usize) -> bool {
+        let fields = std::iter::from_fn(|| next_field(&mut message));
+        bytes > self.count_max.saturating_mul(self.item_bytes.max(1))
+            && fields.filter(|(number, _)| *number == self.number).count() > self.count_max
     }
 }
 
 /// A request with more items than a store accepts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "the request has more commands, pairs or keys than fit into {} MiB of memory: send fewer at once",
+    "the request has more than {COMMANDS_MAX} commands, {PAIRS_MAX} pairs or {KEYS_MAX} keys, or more than fit into {} MiB of memory: send fewer at once",
     REQUEST_ITEMS_BYTES_MAX >> 20
 )]
 pub struct Excessive;
@@ -69,11 +88,11 @@ pub fn is_excessive<T: Grows>(request: &[u8]) -> bool {
 }
 
 /// Returns the memory that the items of all repeated fields need. In a malformed message it counts the items before the
-/// defect, where decoding also ends.
+/// defect, where decoding also ends. A list that is too long counts as more than a request may have.
 #[must_use]
-pub fn of(fields: &[Field], mut message: &[u8]) -> usize {
-    let mut bytes: usize = 0;
-    while let Some((number, value)) = next_field(&mut message) {
+pub fn of(fields: &[Field], message: &[u8]) -> usize {
+    let (mut bytes, mut rest) = (0_usize, message);
+    while let Some((number, value)) = next_field(&mut rest) {
         let Some(field) = fields.iter().find(|field| field.number == number) else { continue };
         let items = match value {
             // The numbers are packed, and each takes at least one byte.
@@ -87,7 +106,8 @@ pub fn of(fields: &[Field], mut message: &[u8]) -> usize {
             bytes = bytes.saturating_add(of(field.inside, inner));
         }
     }
-    bytes
+    let has_long_list = fields.iter().any(|field| field.is_too_long(message, bytes));
+    if has_long_list { bytes.max(REQUEST_ITEMS_BYTES_MAX + 1) } else { bytes }
 }
 
 #[cfg(test)]
@@ -147,6 +167,17 @@ mod tests {
         let value = RawPutRequest { value: vec![0x0a; 60 << 20].into(), ..RawPutRequest::default() };
         assert!(!is_excessive::<RawPutRequest>(&value.encode_to_vec()));
         const { assert!(!RawGetResponse::IS_REQUEST) };
+    }
+
+    #[test]
+    fn each_list_ends_exactly_at_its_limit() {
+        for excess in [0, 1] {
+            let list = |number: u8, count: usize| [number << 3 | 2, 0].repeat(count + excess);
+            assert_eq!(is_excessive::<BatchCommandsRequest>(&list(1, 50_000)), excess > 0);
+            assert_eq!(is_excessive::<RawBatchPutRequest>(&list(2, 100_000)), excess > 0);
+            assert_eq!(is_excessive::<crate::kvrpcpb::PrewriteRequest>(&list(2, 100_000)), excess > 0);
+            assert_eq!(is_excessive::<RawBatchGetRequest>(&list(2, 500_000)), excess > 0);
+        }
     }
 
     #[test]
