@@ -480,6 +480,9 @@ pub const SCRUBS_RUNNING_MAX: usize = 16;
 /// Further comparisons, before moves, in which one store takes part at one time. Its scrubber has room for both kinds.
 pub const MOVE_SCRUBS_PER_STORE_MAX: usize = 16;
 
+/// The size from which a move fills its learners during its comparison. A smaller region is compared in the time that it takes to add one.
+pub(crate) const EARLY_COPY_BYTES_MIN: u64 = 8 << 20;
+
 /// A comparison before a move waits only this part of its time for a replica that is silent, behind or on an unfit store.
 pub const MOVE_SCRUB_GRACE_PART: u32 = 10;
 

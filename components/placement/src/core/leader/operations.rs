@@ -276,7 +276,8 @@ fn how_ended(
     let size_bytes = reported.size(region.id).unwrap_or_default().size_bytes;
     let patience = OPERATION_STALLED_AFTER.max(Duration::from_secs(size_bytes / STALL_BYTES_PER_SECOND));
     let stalled_after = if is_handing_over { TRANSFER_DEADLINE } else { patience };
-    let reason = if operation.is_overtaken(region) {
+    // A comparison that has taken the learners back gives its own reason.
+    let reason = if operation.is_overtaken(region) && !scrubs.is_comparing_for(operation) {
         "another request has changed the region's replicas".to_owned()
     } else if let Some(id) = silent {
         format!("store {id} has not reported for a while, or has no voter any more")

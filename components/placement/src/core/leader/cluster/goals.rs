@@ -36,7 +36,7 @@ impl Cluster {
     }
 
     /// Returns the next goal of a region, and the store that leads it. A joint configuration needs none: its leader leaves it
-    /// unasked. Nor does an operation that waits for a silent store or a comparison. If an operation has ended early of late,
+    /// unasked. Nor does an operation that waits for a silent store. One that waits for a comparison changes only learners. If an operation has ended early of late,
     /// the goal is to stay as it is, under that operation's id.
     pub(crate) fn goal_for(&self, region_id: RegionId) -> Option<(StoreId, RegionGoal)> {
         let region = self.find_region(region_id)?;
@@ -46,6 +46,10 @@ impl Cluster {
         }
         let operation = self.operations.find_by_region(region_id);
         let Some(operation) = operation.filter(|it| self.awaited_comparison(it).is_none()) else {
+            let early = operation.and_then(|it| self.reported.early_goals.get(&it.id));
+            if let Some(goal) = early.filter(|goal| goal.epoch == region.epoch) {
+                return Some((store_id, goal.clone()));
+            }
             let operation_id = self.reported.stopped_change(self.now, region_id)?;
             return Some((store_id, RegionGoal::stop(region, operation_id)));
         };

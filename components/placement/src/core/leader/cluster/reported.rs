@@ -17,6 +17,7 @@ use types::{
 
 use super::{Cluster, corruption::CorruptionReports, load::Loads};
 use crate::core::{
+    api::protocol::RegionGoal,
     api::{
         OperationState, OperationStatus, may_lead,
         operation::{Operation, Seen},
@@ -61,6 +62,8 @@ pub(crate) struct ReportedState {
     stopped: BTreeMap<RegionId, (u64, Instant)>,
     /// The running operations whose comparison has found no difference.
     pub(crate) cleared_moves: BTreeSet<u64>,
+    /// The goals of those that add or drop their learners during the comparison.
+    pub(crate) early_goals: BTreeMap<u64, RegionGoal>,
     pub(crate) loads: Loads,
     pub(crate) moves: RecentMoves,
     pub(crate) corruption: CorruptionReports,
@@ -264,6 +267,7 @@ impl ReportedState {
         let Operation { id, region_id, goal, .. } = &status.operation;
         self.steps.remove(id);
         self.cleared_moves.remove(id);
+        self.early_goals.remove(id);
         self.copied.remove(id);
         if status.state != OperationState::Done && !goal.peers().is_empty() {
             self.stopped.insert(*region_id, (*id, now.monotonic));

@@ -20,7 +20,10 @@ use std::{
 
 use bytes::Bytes;
 use telemetry::names;
-use types::{Digest, DigestCommand, Epoch, Incarnation, Index, Instant, PeerId, Region, RegionId, WallTime};
+use types::{
+    Digest, DigestCommand, Epoch, Incarnation, Index, Instant, PeerId, PeerIdentity, Region, RegionId,
+    WallTime,
+};
 
 use super::{cluster::Cluster, outbox::Outbox, timers::Timers, transaction::Transaction};
 use crate::core::{
@@ -82,6 +85,8 @@ struct Run {
     /// The incarnation of each peer's store at the beginning.
     incarnations: Vec<Option<Incarnation>>,
     before_move: Option<WaitingMove>,
+    /// The region's peers with the learners that its move fills meanwhile; empty if it fills none.
+    early_peers: Vec<PeerIdentity>,
     /// A new leader may propose the command a second time.
     digests: BTreeMap<(Index, PeerId), Digest>,
 }
@@ -321,7 +326,16 @@ impl Scrubber<'_> {
         let command = DigestCommand { began: scrubs.last_began, is_urgent, skips_files };
         scrubs.runs.insert(
             region_id,
-            Run { region, members, command, deadline, incarnations, before_move, digests: BTreeMap::new() },
+            Run {
+                region,
+                members,
+                command,
+                deadline,
+                incarnations,
+                before_move,
+                early_peers: Vec::new(),
+                digests: BTreeMap::new(),
+            },
         );
         self.order_digest(region_id);
         true

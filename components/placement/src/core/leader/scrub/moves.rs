@@ -1,20 +1,31 @@
 //! The comparison before a planned move. A new replica is a copy of the leader's, so moves could replace every correct replica
-//! with one whose corruption nobody has seen yet. An operation that drops a healthy voter therefore gets no goal until the
-//! replicas have been compared, and fails if they differ.
+//! with one whose corruption nobody has seen yet. An operation that drops a healthy voter therefore changes no voter until the
+//! replicas have been compared, and fails if they differ. The learners of a large region are filled meanwhile.
 //!
 //! The wait is bounded: a replica that sends no digest is left out, since moving away from its store may be the only cure.
 //! If the other digests prove nothing, only an operator or a repair drops that replica.
 
 use std::collections::BTreeMap;
 
-use types::{Digest, PeerId, PeerIdentity, PeerRole, Region, RegionId, RegionSize, StoreId, WallTime};
+use types::{Digest, Goal, PeerId, PeerIdentity, PeerRole, Region, RegionId, RegionSize, StoreId, WallTime};
 
 use super::{Run, Scrubber, judge::is_independent};
 use crate::core::{
-    api::{OperationState, operation::Operation, request::Verdict},
+    api::{OperationState, operation::Operation, protocol::RegionGoal, request::Verdict},
     leader::transaction::Transaction,
-    limits::MOVE_SCRUBS_PER_STORE_MAX,
+    limits::{EARLY_COPY_BYTES_MIN, MOVE_SCRUBS_PER_STORE_MAX},
 };
+
+impl Run {
+    /// Returns whether a region is still the one that is being compared, apart from the learners of its move.
+    pub(super) fn is_of(&self, present: &Region) -> bool {
+        let has_own_peers = [&self.early_peers, &self.region.peers].contains(&&present.peers);
+        *present == self.region
+            || (!self.early_peers.is_empty()
+                && has_own_peers
+                && present.epoch.version == self.region.epoch.version)
+    }
+}
 
 impl Scrubber<'_> {
     /// Begins the comparisons for which operations wait, the oldest first.
@@ -54,7 +65,73 @@ impl Scrubber<'_> {
                 store_ids
                     .into_iter()
                     .for_each(|id| *counts.entry(id).or_default() += self.weight_of(region_id));
+                self.add_early_learners(region_id);
             }
+        }
+    }
+
+    /// Lets a move copy its region during the comparison that has just begun, unless that is short or likely to fail.
+    fn add_early_learners(&mut self, region_id: RegionId) {
+        let (Some(run), Some(operation)) =
+            (self.scrubs.runs.get_mut(&region_id), self.cluster.operations.find_by_region(region_id))
+        else {
+            return;
+        };
+        let (region, reported) = (&run.region, &self.cluster.reported);
+        let missing = operation.goal.peers().iter().filter(|peer| region.find_peer(peer.id).is_none());
+        let learners = missing.map(|peer| PeerIdentity { role: PeerRole::Learner, ..*peer });
+        let mut peers: Vec<_> = region.peers.iter().copied().chain(learners).collect();
+        let is_ready = |peer: &PeerIdentity| {
+            self.cluster.is_live(peer.store_id) && !reported.load(peer.store_id).is_unfit
+        };
+        if reported.size(region_id).unwrap_or_default().size_bytes >= EARLY_COPY_BYTES_MIN
+            && peers.len() > region.peers.len()
+            && run.members.len() == region.peers.len()
+            && !operation.is_overtaken(region)
+            && peers.iter().all(is_ready)
+        {
+            peers.sort_unstable();
+            run.early_peers.clone_from(&peers);
+            let goal = RegionGoal {
+                region_id,
+                epoch: region.epoch,
+                operation_id: operation.id,
+                goal: Goal::Peers(peers),
+            };
+            self.set_early_goal(goal);
+        }
+    }
+
+    /// Returns whether a difference waits until the move's learners have gone again. They are copies of the leader: they would
+    /// take its side against correct replicas, and a dispute would keep them.
+    pub(super) fn drops_early_learners(&mut self, run: &Run, digests: &[Digest]) -> bool {
+        let (region_id, cluster) = (run.region.id, &self.cluster);
+        let running = run.before_move.and_then(|it| {
+            cluster.operations.find_by_region(region_id).filter(|running| running.id == it.operation_id)
+        });
+        let (Some(operation), Some(present)) = (running, cluster.find_region(region_id)) else {
+            return false;
+        };
+        let have_gone = present.peers == run.region.peers && present.epoch != run.region.epoch;
+        let are_equal = digests.iter().all(|digest| digest.hash == digests[0].hash);
+        if are_equal || have_gone || run.early_peers.is_empty() || cluster.now.monotonic >= run.deadline {
+            return false;
+        }
+        if present.peers == run.early_peers {
+            let goal = Goal::Peers(run.region.peers.clone());
+            self.set_early_goal(RegionGoal {
+                region_id,
+                epoch: present.epoch,
+                operation_id: operation.id,
+                goal,
+            });
+        }
+        true
+    }
+
+    fn set_early_goal(&mut self, goal: RegionGoal) {
+        if self.cluster.reported.early_goals.insert(goal.operation_id, goal.clone()).as_ref() != Some(&goal) {
+            self.cluster.push_goals(&[goal.region_id], self.outbox);
         }
     }
 

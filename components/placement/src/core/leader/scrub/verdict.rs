@@ -28,7 +28,9 @@ impl Scrubber<'_> {
     /// Returns whether a comparison has ended.
     pub(super) fn end_run(&mut self, run: &Run, txn: &mut Transaction) -> bool {
         let Run { region, members, command, deadline, digests, .. } = run;
-        if self.cluster.find_region(region.id) != Some(region) || self.has_lost_digest(run) {
+        if self.cluster.find_region(region.id).is_none_or(|present| !run.is_of(present))
+            || self.has_lost_digest(run)
+        {
             // An urgent comparison is repeated. A move that still waits begins its own.
             self.scrubs.wanted.extend((command.is_urgent && run.before_move.is_none()).then_some(region.id));
             return true;
@@ -38,6 +40,9 @@ impl Scrubber<'_> {
             .chunk_by(|one, other| one.index == other.index)
             .max_by_key(|it| it.len())
             .unwrap_or_default();
+        if self.drops_early_learners(run, most) {
+            return false;
+        }
         let mut peers = region.peers.iter().filter(|peer| members.contains(&peer.id));
         let missing = peers.find(|peer| most.iter().all(|digest| digest.peer_id != peer.id));
         let has_corrupt = members.iter().any(|id| self.cluster.reported.corruption.contains(region.id, *id));

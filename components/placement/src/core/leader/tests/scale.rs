@@ -240,8 +240,8 @@ impl Fleet {
             return;
         }
         if !goal.has_peers_of(&region) {
-            self.moved_bytes +=
-                size_bytes * goal.peers().iter().filter(|peer| !region.peers.contains(peer)).count() as u64;
+            self.moved_bytes += size_bytes
+                * goal.peers().iter().filter(|peer| region.find_peer(peer.id).is_none()).count() as u64;
             (region.peers, region.epoch.conf_version, self.moved_at) =
                 (goal.peers().to_vec(), epoch.conf_version + 3, self.second);
         }
