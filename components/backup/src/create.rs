@@ -21,7 +21,7 @@ use crate::{
         flaws::{Flaws, UNCHECKED, disputed_region},
     },
     error::if_usable,
-    limits::{CONCURRENCY, CUTS_LOST_MAX, RENEW_INTERVAL},
+    limits::{CUTS_LOST_MAX, RENEW_INTERVAL, concurrency_for},
     repository::{
         CUT, MANIFEST,
         chunk::{self, Content},
@@ -270,8 +270,8 @@ impl<'a, O: Objects, S: Stores> Upload<'a, O, S> {
         };
         let changed: Vec<_> = cut.pieces.iter().filter(|piece| find(piece).is_none()).collect();
         self.progress.begin("copying", changed.iter().map(|piece| piece.size_bytes).sum());
-        let copies =
-            stream::iter(changed).map(|piece| self.copy_piece(cut, piece)).buffer_unordered(CONCURRENCY);
+        let at_once = concurrency_for(changed.iter().map(|piece| piece.size_bytes));
+        let copies = stream::iter(changed).map(|piece| self.copy_piece(cut, piece)).buffer_unordered(at_once);
         let mut copies = pin!(copies.try_collect::<()>());
         loop {
             let renewal = async {

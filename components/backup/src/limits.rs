@@ -47,6 +47,15 @@ pub(crate) const RENEW_INTERVAL: Duration = Duration::from_secs(60);
 /// The regions or chunks in progress at a time. Each holds a chunk in memory.
 pub(crate) const CONCURRENCY: usize = 4;
 
+/// The same for small ones, whose time goes to round trips and fsyncs.
+pub(crate) const CONCURRENCY_MAX: usize = 32;
+
+/// Returns the concurrency at which parts of these sizes take about the memory of [`CONCURRENCY`] least chunks.
+pub(crate) fn concurrency_for(sizes: impl ExactSizeIterator<Item = u64>) -> usize {
+    let (count, bytes) = (sizes.len(), usize::try_from(sizes.sum::<u64>()).unwrap_or(usize::MAX));
+    (CONCURRENCY * CHUNK_BYTES_MIN * count / bytes.max(1)).clamp(CONCURRENCY, CONCURRENCY_MAX)
+}
+
 /// The least bytes of a chunk, unless its region ends.
 pub(crate) const CHUNK_BYTES_MIN: usize = 512 << 10;
 /// The mean bytes of a chunk beyond the least ones. Smaller chunks make a change cheaper, and the manifest longer.

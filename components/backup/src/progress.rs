@@ -23,13 +23,13 @@ impl Progress {
         (self.done_bytes.get(), self.total_bytes.get().max(self.done_bytes.get()))
     }
 
-    pub(crate) fn begin(&self, stage: &'static str, total_bytes: u64) {
+    pub fn begin(&self, stage: &'static str, total_bytes: u64) {
         self.stage.set(stage);
         self.done_bytes.set(0);
         self.total_bytes.set(total_bytes);
     }
 
-    pub(crate) fn advance(&self, bytes: u64) {
+    pub fn advance(&self, bytes: u64) {
         self.done_bytes.update(|done| done + bytes);
     }
 

@@ -51,7 +51,9 @@ impl Client {
         work
     }
 
-    pub(crate) fn stored_bound(&self, key: Bytes) -> Bytes {
+    /// Returns a key as region boundaries show it to placement's service.
+    #[must_use]
+    pub fn stored_bound(&self, key: Bytes) -> Bytes {
         match self.driver.keyspace {
             Some(part) => part.stored_key(&key),
             None => self.key_mode().stored_bound(key),

@@ -18,6 +18,17 @@ use crate::{
 /// memcomparable form. Applications use [`Client`].
 pub struct Loader(Client);
 
+impl Client {
+    /// Returns a client for a bulk load of keys in ascending order. Each of its batch puts should have a few mebibytes, which
+    /// stores then write as a file if their range is empty.
+    #[must_use]
+    pub fn for_loading(&self) -> Client {
+        let mut driver = self.driver.sibling();
+        driver.is_loading = true;
+        Client { driver: Arc::new(driver), session: None }
+    }
+}
+
 impl Loader {
     /// Connects like [`Client::connect_without_deadlines`], to a cluster with keys of this mode.
     pub async fn connect(addresses: &[String], options: Options, key_mode: KeyMode) -> Result<Loader> {
@@ -32,7 +43,7 @@ impl Loader {
         owner: u64,
     ) -> Result<Loader> {
         let mut driver = Driver::connect_without_deadlines(addresses, options).await?;
-        driver.owner = owner;
+        (driver.owner, driver.is_loading) = (owner, true);
         driver.has_keyspaces = key_mode == KeyMode::Keyspaces;
         Ok(Loader(Client { driver: Arc::new(driver), session: None }))
     }

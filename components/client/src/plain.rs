@@ -11,7 +11,10 @@ use crate::{
         Reply, Work,
         work::{behind, keep_last},
     },
-    limits::{BATCH_BYTES_MAX, BATCH_KEYS_MAX, CALL_TIME_MAX, PAIRS_MAX, PLAIN_TXNS_MAX},
+    limits::{
+        BATCH_BYTES_MAX, BATCH_KEYS_MAX, CALL_TIME_MAX, LOAD_BYTES_MAX, LOAD_KEYS_MAX, PAIRS_MAX,
+        PLAIN_TXNS_MAX,
+    },
 };
 
 /// A key with its new value, or without one.
@@ -50,7 +53,10 @@ impl Client {
 
     async fn change(&self, mut changes: Vec<Change>, options: TxnOptions) -> Result<Reply> {
         keep_last(&mut changes, |change| &change.0);
-        let mut batches = batches(changes);
+        let mut batches = match self.driver.is_loading {
+            true => batches(changes, LOAD_KEYS_MAX, LOAD_BYTES_MAX),
+            false => batches(changes, BATCH_KEYS_MAX, BATCH_BYTES_MAX),
+        };
         if batches.len() == 1 {
             Box::pin(self.commit_batch(batches.remove(0), options)).await?;
             return Ok(Reply::Written(Outcome::Done));
@@ -138,12 +144,12 @@ async fn checksum(mut txn: Transaction, range: KeyRange) -> TxnResult<Answer> {
 }
 
 /// Divides changes into transactions of the size of a batch.
-fn batches(changes: Vec<Change>) -> Vec<Vec<Change>> {
+fn batches(changes: Vec<Change>, keys_max: usize, bytes_max: usize) -> Vec<Vec<Change>> {
     let (mut batches, mut bytes) = (Vec::<Vec<Change>>::new(), 0);
     for change in changes {
         let size = change.0.len() + change.1.as_ref().map_or(0, Bytes::len);
         bytes += size;
-        match batches.last_mut().filter(|last| last.len() < BATCH_KEYS_MAX && bytes <= BATCH_BYTES_MAX) {
+        match batches.last_mut().filter(|last| last.len() < keys_max && bytes <= bytes_max) {
             Some(last) => last.push(change),
             None => {
                 batches.push(vec![change]);

@@ -44,6 +44,7 @@ mod machines;
 mod moment;
 mod op;
 mod output;
+mod presplit;
 mod print;
 mod recover;
 mod region;

@@ -126,7 +126,7 @@ impl Output {
         }
     }
 
-    fn is_json(&self) -> bool {
+    pub(crate) fn is_json(&self) -> bool {
         matches!(self.output, Format::Json | Format::Jsonl)
     }
 

@@ -230,6 +230,11 @@ pub trait KvSnapshot: Send + Sync {
     /// An empty `end_key` means no bound.
     fn scan(&self, start_key: &[u8], end_key: &[u8], is_reverse: bool, visit: Visit<'_>) -> Result<()>;
 
+    /// Visits the same keys. It may leave a value empty that would need a read of its own.
+    fn scan_keys(&self, start_key: &[u8], end_key: &[u8], is_reverse: bool, visit: Visit<'_>) -> Result<()> {
+        self.scan(start_key, end_key, is_reverse, visit)
+    }
+
     /// Returns the same state, whose reads take little time for each pair: they fail with [`Error::WouldWait`] where they
     /// would wait for the disk, or pass over many deleted keys. A scan may have visited pairs by then.
     fn without_waiting(&self) -> Box<dyn KvSnapshot + '_>;

@@ -138,3 +138,27 @@ fn a_scan_for_sizes_has_every_key_and_no_value_of_a_blob_file() {
     assert_eq!(Vec::from_iter(lens), [(b'a', 5), (b'b', 0), (b'd', 2_000)]);
     assert_eq!(snapshot.get(b"b").unwrap().as_deref(), Some(&large[..]));
 }
+
+#[test]
+fn a_scan_of_keys_shows_its_snapshot_and_reads_no_blob_while_that_is_the_newest_state() {
+    let (folder, large) = (TempDir::new().unwrap(), vec![7; 2_000]);
+    let kv = open(&folder);
+    let write = |keys: &[u8]| {
+        let mut batch = KvBatch::new();
+        keys.iter().for_each(|key| batch.put(&[&[*key]], &[&large]));
+        kv.write(&batch).and_then(|()| kv.flush()).unwrap();
+    };
+    write(b"abce");
+    let snapshot = kv.snapshot();
+    let lens = |is_reverse| {
+        let mut lens = Vec::new();
+        let mut visit = |key: &[u8], value: &[u8]| {
+            lens.push((key[0], value.len()));
+            std::ops::ControlFlow::Continue(())
+        };
+        snapshot.scan_keys(b"b", b"e", is_reverse, &mut visit).map(|()| lens).unwrap()
+    };
+    assert_eq!([lens(false), lens(true)], [[(b'b', 0), (b'c', 0)], [(b'c', 0), (b'b', 0)]]);
+    write(b"d");
+    assert_eq!(lens(false), [(b'b', 2_000), (b'c', 2_000)]);
+}

@@ -11,6 +11,12 @@ pub const STORED_KEY_BYTES_MAX: usize = ((KEY_BYTES_MAX + 4) / 8 + 1) * 9;
 /// whatever its user wants. A whole region of a small cluster, 96 MiB, therefore fits, and a store splits a larger one for it.
 pub const ANSWER_BYTES_MAX: usize = 128 << 20;
 
+/// The memory of a pair in an answer beside its bytes: 64 in a list that doubles as it grows, and 80 in the response made from that.
+pub(crate) const PAIR_HELD_BYTES: usize = 2 * 64 + 80;
+
+/// The most status records of other transactions that a load searches for one of its own.
+pub(crate) const LOAD_RECORDS_MAX: usize = 100_000;
+
 /// The bytes after which a page of placement's rows ends. The last row may exceed them, so that every row fits. One
 /// page holds tens of thousands of regions, and the read worker is free for others after some milliseconds.
 pub const PLACEMENT_PAGE_BYTES: usize = 4 << 20;

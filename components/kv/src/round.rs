@@ -36,6 +36,8 @@ pub struct Round {
     pub(crate) commits: Vec<Commit>,
     /// Their keys that have expired, likewise.
     pub(crate) expired: Vec<Vec<u8>>,
+    /// True from a load that takes effect until the store asks for it.
+    pub(crate) has_load: bool,
     /// Room for the engine key of a read.
     pub(crate) key: Vec<u8>,
     /// Room to encode a row, for all regions.
@@ -94,6 +96,11 @@ impl Round {
     /// Returns what is known of the region now, for its next entry.
     pub fn end_entry(&mut self) -> Option<Box<Known>> {
         self.known.take()
+    }
+
+    /// Returns whether the last command was a load whose file is now to be ingested.
+    pub fn take_load(&mut self) -> bool {
+        std::mem::take(&mut self.has_load)
     }
 
     /// Returns the value of an engine key after this round's writes.

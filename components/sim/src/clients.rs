@@ -408,6 +408,7 @@ pub(crate) fn body_of(call: client::core::Call) -> CallBody {
         region_id: call.region.id,
         peer: Some((call.peer.id, call.peer.store_id)),
         epoch: Some(call.region.epoch),
+        is_load: call.work.may_be_load(),
         ..RequestContext::default()
     };
     match Body::from(call.work) {

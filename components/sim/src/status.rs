@@ -71,7 +71,7 @@ fn of_peer(
         |store: &Store| store.corrupt_peers().iter().any(|it| it.region_id == peer.id && it.is_quarantined);
     let is_quarantined = peer.is_quarantined && world.store(host).is_some_and(has_begun);
     // Corruption shows in the end, when all replicas have to be equal.
-    let is_compared = world.is_calm() || !world.has_had_any_corruption();
+    let is_compared = (world.is_calm() || !world.has_had_any_corruption()) && !peer.is_installing;
     PeerStatus {
         region_id: peer.id,
         peer_id: peer.peer.id,

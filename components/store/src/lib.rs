@@ -90,7 +90,7 @@ pub use config::Config;
 pub use disk::{
     bootstrap,
     loss::Holdings,
-    reclaim::{DiskState, DiskUse},
+    reclaim::{DiskState, DiskUse, SnapshotLack},
     version,
 };
 pub use engine::StoreIdent;

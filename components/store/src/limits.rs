@@ -183,6 +183,33 @@ pub(crate) const SNAPSHOTS_STALLED_MAX: usize = 2;
 /// Received snapshots that may wait for apply. Nothing holds them back later, and each adds some files to level 0.
 pub(crate) const SNAPSHOTS_WAITING_MAX: usize = 12;
 
+/// The time for which a store refuses a snapshot by its size, before it lets one attempt show whether compression makes it fit. It
+/// doubles with each attempt, up to the second time.
+pub(crate) const SNAPSHOT_TRIAL_PAUSE: (Duration, Duration) =
+    (Duration::from_secs(60), Duration::from_hours(1));
+
+/// The time without an offer after which a store forgets that it has lacked room for a region.
+pub(crate) const SNAPSHOT_LACK_LIFE: Duration = Duration::from_secs(30);
+
+/// The least bytes of a batch that travels as a file. A smaller one costs less in the log than the fsyncs of its file do.
+pub(crate) const LOAD_BYTES_MIN: usize = 512 << 10;
+
+/// The loads whose files a leader's store sends at one time.
+pub(crate) const LOADS_SENT_MAX: usize = 4;
+
+/// The files of loads that a store keeps: more than it can ingest between two flushes.
+pub(crate) const LOAD_FILES_MAX: usize = 16_384;
+
+/// The last loads that an apply worker remembers, so that the next one of each region needs no flush.
+pub(crate) const LOADS_REMEMBERED_MAX: usize = 64;
+
+/// The time for which a load waits until its region has applied its whole log, and the interval of its looks.
+pub(crate) const LOAD_WAIT_MAX: Duration = Duration::from_millis(100);
+pub(crate) const LOAD_LOOK_INTERVAL: Duration = Duration::from_millis(5);
+
+/// The interval at which a store looks for files of loads that no entry needs any more.
+pub(crate) const LOAD_SWEEP_INTERVAL: Duration = Duration::from_secs(1);
+
 /// The number of received transfers that a store remembers, so that a header that arrives twice does not begin a second
 /// one. Far fewer are under way at one time.
 pub(crate) const SNAPSHOTS_REMEMBERED_MAX: usize = 64;
@@ -532,6 +559,12 @@ pub(crate) const READS_WAITING_AMPLE: usize = 4 * READS_PER_ROUND_MAX;
 /// A read that has cost this much goes to a disk reader, and takes turns with others: in bytes, see [`kv::read::Budget`]. Pages
 /// of a hundred pairs stay below it.
 pub(crate) const SHORT_READ_BYTES: usize = 64 << 10;
+
+/// The gets in a row that miss the block cache before a read worker expects the next one to miss too.
+pub(crate) const MISSES_BEFORE_GUESSING: u64 = 8;
+
+/// From then on it tries one of this many gets itself.
+pub(crate) const MISSES_PER_TRY: u64 = 16;
 
 /// The cost of the reads of a disk reader in one round, and that of the reads that a read worker begins in one: a few milliseconds.
 pub(crate) const READ_SLICE_BYTES: usize = 1 << 20;

@@ -11,13 +11,14 @@ use std::{
 use actor::{Actor, ActorId, Clock, Mailbox, Runnable, Scheduler};
 use engine::{KvEngine, LogEngine, RaftState, StoreIdent};
 use raft::{InitialState, RaftGroup};
-use types::{PeerId, PeerIdentity, PeerRole, RegionId};
+use types::{Index, PeerId, PeerIdentity, PeerRole, RegionId};
 
 use crate::{
     apply::ApplyWorker,
     background::Background,
     config::Config,
     directory::RegionDirectory,
+    disk::load_file::LoadFile,
     disk::{
         codec::{ApplyState, RegionRow},
         version::ActiveVersion,
@@ -187,17 +188,29 @@ fn share(
 }
 
 fn load_peers(shared: &Shared, endings: &BTreeMap<RegionId, PeerId>) -> Result<Vec<Peer>, OpenError> {
-    let mut peers = Vec::new();
+    let (mut peers, mut loads) = (Vec::new(), BTreeMap::<_, Vec<_>>::new());
+    LoadFile::list(&*shared.kv)?
+        .into_iter()
+        .for_each(|it| loads.entry(it.region_id).or_default().push(it.index));
     for (region_id, state) in shared.log.raft_states_with_ends()? {
         if endings.contains_key(&region_id) {
             continue;
         }
-        peers.push(load_peer(shared, region_id, state)?);
+        // The data may have the pairs of loads that the applied index has not reached.
+        let logged =
+            loads.remove(&region_id).into_iter().flatten().filter(|index| *index <= state.last.index);
+        let installing_to = logged.max().unwrap_or_default();
+        peers.push(load_peer(shared, region_id, state, installing_to)?);
     }
     Ok(peers)
 }
 
-fn load_peer(shared: &Shared, region_id: RegionId, mut state: RaftState) -> Result<Peer, OpenError> {
+fn load_peer(
+    shared: &Shared,
+    region_id: RegionId,
+    mut state: RaftState,
+    installing_to: Index,
+) -> Result<Peer, OpenError> {
     let row = RegionRow::read(region_id, |key| shared.kv.get(key)).map_err(loss)?;
     let (region, last_split) = row.map(|row| (row.region, row.last_split)).unzip();
     let applied = ApplyState::read(region_id, |key| shared.kv.get(key)).map_err(loss)?.unwrap_or_default();
@@ -223,6 +236,7 @@ fn load_peer(shared: &Shared, region_id: RegionId, mut state: RaftState) -> Resu
         commit_index: state.hard_state.commit,
         // Any entry in the log may change the region.
         lease_blocked_to: state.last.index,
+        installing_to,
         ..ViewState::new(region_id, me)
     });
     shared.views.insert(region_id, Arc::clone(&view));

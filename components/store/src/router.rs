@@ -179,6 +179,10 @@ impl DiskReaders {
         }
     }
 
+    pub(crate) fn has_idle_one_for_gets(&self) -> bool {
+        self.loads[..self.loads.len() / 2].iter().any(|load| Arc::strong_count(load) == 1)
+    }
+
     /// Gives each read to the reader of its kind with the fewest reads.
     pub(crate) fn send(&self, reads: Vec<LongRead>) {
         let mut batches: Vec<Vec<Assigned>> = self.loads.iter().map(|_| Vec::new()).collect();

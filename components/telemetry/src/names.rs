@@ -108,6 +108,9 @@ metrics! {
     TXN_COLLECTED = "sheaf_txn_collected_total", Counter, [], "Old MVCC versions and status records of rollbacks that this store has removed as a leader.";
     TXN_SAFE_POINT_LAG = "sheaf_txn_safe_point_lag_seconds", Gauge, [], "Time by which MVCC garbage collection is behind the setting version_life.";
 
+    LOADS_INGESTED = "sheaf_loads_ingested_total", Counter, [], "Files of restores and imports that this store has ingested.";
+    LOADS_LOGGED = "sheaf_loads_logged_total", Counter, [], "Large batches of restores and imports that this store has put into the log as a leader, because they could not travel as files.";
+
     SNAPSHOTS_SENT = "sheaf_snapshots_sent_total", Counter, [], "Snapshots sent completely.";
     SNAPSHOTS_RECEIVED = "sheaf_snapshots_received_total", Counter, [], "Snapshots received completely.";
     SNAPSHOTS_FAILED = "sheaf_snapshots_failed_total", Counter, ["side"], "Snapshot transfers that failed, by the side that cancelled them.";

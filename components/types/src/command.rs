@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use crate::{
-    ClusterVersion, KeyRange, Term, WallTime,
+    ClusterVersion, Index, KeyRange, RegionSize, Term, WallTime,
     feed::Feeds,
     txn::{Timestamp, TxnAnswer, TxnCommand, TxnOutcome, TxnQuery},
 };
@@ -41,6 +41,25 @@ pub enum Command {
     },
     /// Gives the region this list, unless it has a newer one. Only stores propose it.
     Feeds(Feeds),
+    /// Ingests files that every peer has staged. Only stores propose it, in place of a batch put or a commit in one phase.
+    Load(Box<Load>),
+}
+
+/// The files with the pairs of one request.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Load {
+    /// The smallest range with the keys.
+    pub range: KeyRange,
+    /// The only place in the log at which it takes effect. The leader has checked the state before it.
+    pub term: Term,
+    pub index: Index,
+    /// The leader's numbers for the files.
+    pub ids: Vec<u64>,
+    /// Zero unless the keys are those of a transaction.
+    pub start_ts: Timestamp,
+    pub size: RegionSize,
+    /// The earliest expiry among the values; zero if none expires.
+    pub first_expiry: WallTime,
 }
 
 /// The effect of a command on the size of its region.
@@ -117,6 +136,7 @@ impl Command {
             | Command::Placement(_)
             | Command::RemoveExpired { .. }
             | Command::Feeds(_)
+            | Command::Load(_)
             | Command::Fence { .. } => None,
         }
     }
@@ -125,7 +145,9 @@ impl Command {
     #[must_use]
     pub fn size_effect(&self) -> SizeEffect {
         match self {
-            Command::Put(_) | Command::BatchPut { .. } | Command::Placement(_) => SizeEffect::Writes,
+            Command::Put(_) | Command::BatchPut { .. } | Command::Load(_) | Command::Placement(_) => {
+                SizeEffect::Writes
+            }
             Command::CompareAndSwap(swap) if swap.replacement.is_some() => SizeEffect::Writes,
             Command::CompareAndSwap(_)
             | Command::Delete { .. }
@@ -148,6 +170,7 @@ impl Command {
             Command::BatchPut { pairs } => pairs.iter().any(|pair| range.contains_key(&pair.key)),
             Command::BatchDelete { keys } => keys.iter().any(|key| range.contains_key(key)),
             Command::DeleteRange { range: deleted } => range.overlaps(deleted),
+            Command::Load(load) => range.overlaps(&load.range),
             Command::Txn(command) => {
                 matches!(&**command, TxnCommand::DeleteRange(deleted) if range.overlaps(deleted))
                     || (command.locking_ts().is_some() && command.keys().any(|key| range.contains_key(key)))
@@ -182,6 +205,7 @@ impl Command {
             | Command::RemoveExpired { .. }
             | Command::Fence { .. }
             | Command::Feeds(_)
+            | Command::Load(_)
             | Command::Txn(_) => None,
         }
     }
@@ -206,7 +230,7 @@ impl Command {
             Command::CompareAndSwap(swap) => on_key(&mut swap.key),
             Command::Txn(command) => command.change_keys(on_key, on_range),
             // No client sends these.
-            Command::Placement(_) | Command::Feeds(_) => Ok(()),
+            Command::Placement(_) | Command::Feeds(_) | Command::Load(_) => Ok(()),
         }
     }
 }

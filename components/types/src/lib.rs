@@ -52,8 +52,8 @@ pub use backup::{
 pub use balancing::{Balance, Balancing};
 pub use chain::Chain;
 pub use command::{
-    Answer, Command, CompareAndSwap, Condition, LogCommand, Outcome, Pair, PlacementTxn, Query, Request,
-    Scan, SessionRefusal, SessionStamp, SizeEffect,
+    Answer, Command, CompareAndSwap, Condition, Load, LogCommand, Outcome, Pair, PlacementTxn, Query,
+    Request, Scan, SessionRefusal, SessionStamp, SizeEffect,
 };
 pub use configuration::{Configuration, ConfigurationChange, ConfigurationError};
 pub use entry::{Entry, EntryKind, HardState, LogPosition};

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use crate::{
-    Command, CompareAndSwap, Condition, KeyRange, Outcome, Pair, PlacementTxn, SizeEffect,
+    Command, CompareAndSwap, Condition, KeyRange, Load, Outcome, Pair, PlacementTxn, SizeEffect,
     txn::{LockKeys, Mutation, MutationKind, Prewrite, TxnCommand},
 };
 
@@ -53,6 +53,7 @@ impl Command {
             Command::CompareAndSwap(CompareAndSwap { key, expected, replacement, .. }) => {
                 of_key(key) + expected.iter().chain(replacement).map(Bytes::len).sum::<usize>()
             }
+            Command::Load(load) => of_range(&load.range) + size_of::<Load>(),
             Command::Placement(txn) => of_placement(txn),
             Command::Feeds(feeds) => {
                 feeds.list.iter().map(|it| of_range(&it.range) + it.name.len() + PAIR_OVERHEAD_BYTES).sum()

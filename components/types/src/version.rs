@@ -30,6 +30,8 @@ pub enum Feature {
     ExpiryChanges,
     /// Range deletions that keep the status records, and beside a feed first end the transactions of their keys.
     SettledDeletions,
+    /// The files that carry the pairs of a batch put beside the log, and the command that ingests one.
+    Loads,
 }
 
 impl Feature {
@@ -43,7 +45,8 @@ impl Feature {
             | Feature::JournalHolds
             | Feature::Confirmations
             | Feature::ExpiryChanges
-            | Feature::SettledDeletions => ClusterVersion(5),
+            | Feature::SettledDeletions
+            | Feature::Loads => ClusterVersion(5),
         }
     }
 }

@@ -4,13 +4,16 @@
 use bytes::Bytes;
 use prost::Message;
 use types::{
-    ClusterVersion, Command, CompareAndSwap, Condition, LogCommand, Pair, PlacementTxn, Request,
-    SessionStamp, Term, WallTime,
+    ClusterVersion, Command, CompareAndSwap, Condition, Index, Load, LogCommand, Pair, PlacementTxn,
+    RegionSize, Request, SessionStamp, Term, WallTime,
     txn::{Timestamp, TxnCommand},
 };
 
 use super::{Error, Result, error::required, shortcut};
-use crate::command as wire;
+use crate::{
+    command as wire,
+    fields::{Value, next_field},
+};
 
 /// Returns the payload of a command entry.
 #[must_use]
@@ -32,6 +35,16 @@ pub fn check_command(payload: &Bytes) -> Result<()> {
         return Ok(());
     }
     LogCommand::try_from(wire::LogCommand::decode(payload.clone())?).map(drop)
+}
+
+/// Returns whether the first request in the payload of a command entry is a load. It decodes no key.
+#[must_use]
+pub fn begins_with_load(mut payload: &[u8]) -> bool {
+    const REQUESTS: u32 = 3;
+    const LOAD: u32 = 16;
+    let first = std::iter::from_fn(|| next_field(&mut payload)).find(|(number, _)| *number == REQUESTS);
+    let Some((_, Value::Bytes(mut request))) = first else { return false };
+    std::iter::from_fn(|| next_field(&mut request)).any(|(number, _)| number == LOAD)
 }
 
 impl From<LogCommand> for wire::LogCommand {
@@ -131,6 +144,16 @@ impl From<Command> for wire::request::Command {
                 closed: closed.map(|it| (*it).into()),
             }),
             Command::Feeds(feeds) => Wire::Feeds(feeds.into()),
+            Command::Load(load) => Wire::Load(wire::Load {
+                term: load.term.0,
+                index: load.index.0,
+                ids: load.ids,
+                start_ts: load.start_ts.0,
+                size_bytes: load.size.size_bytes,
+                key_count: load.size.key_count,
+                first_expiry_millis: load.first_expiry.0,
+                range: Some(load.range.into()),
+            }),
             Command::Placement(txn) => Wire::Placement(txn.into()),
             Command::RemoveExpired { range, expired_by } => Wire::RemoveExpired(wire::RemoveExpired {
                 range: Some(range.into()),
@@ -161,6 +184,15 @@ impl TryFrom<wire::request::Command> for Command {
                 closed: closed.map(|it| Box::new(it.into())),
             },
             Wire::Feeds(feeds) => Command::Feeds(feeds.try_into()?),
+            Wire::Load(load) => Command::Load(Box::new(Load {
+                range: required(load.range, "Load", "range")?.into(),
+                term: Term(load.term),
+                index: Index(load.index),
+                ids: load.ids,
+                start_ts: Timestamp(load.start_ts),
+                size: RegionSize { size_bytes: load.size_bytes, key_count: load.key_count },
+                first_expiry: WallTime(load.first_expiry_millis),
+            })),
             Wire::Placement(txn) => Command::Placement(txn.try_into()?),
             Wire::RemoveExpired(removal) => Command::RemoveExpired {
                 range: required(removal.range, "RemoveExpired", "range")?.into(),
@@ -243,6 +275,15 @@ mod tests {
             Command::BatchDelete { keys: vec!["d".into(), Bytes::new()] },
             Command::DeleteRange { range: KeyRange::new("a", "") },
             Command::RemoveExpired { range: KeyRange::new("a", "b"), expired_by: WallTime(7) },
+            Command::Load(Box::new(Load {
+                range: KeyRange::new("a", "b"),
+                term: Term(1),
+                index: Index(2),
+                ids: vec![3, 4],
+                start_ts: Timestamp(7),
+                size: RegionSize { size_bytes: 4, key_count: 5 },
+                first_expiry: WallTime(6),
+            })),
             Command::Fence { range: KeyRange::new("a", "b"), least_owner: 8, closed: None },
             Command::Fence {
                 range: KeyRange::new("a", "b"),

@@ -36,6 +36,8 @@ pub struct RequestContext {
     pub session: Option<SessionStamp>,
     /// The owner of the restore that writes, or zero.
     pub owner: u64,
+    /// True if the write is a part of a bulk load.
+    pub is_load: bool,
     /// The time for which the client waits for an answer, in whole milliseconds.
     pub timeout: Option<Duration>,
 }
@@ -75,6 +77,7 @@ impl From<RequestContext> for wire::Context {
             sheaf_low_water_mark: session.low_water_mark,
             sheaf_is_part: session.is_part,
             sheaf_owner: context.owner,
+            sheaf_is_load: context.is_load,
             sheaf_token: context.token.map(|token| Box::new(token.into())),
             // Zero would mean that there is no bound.
             sheaf_staleness_max_ms: context.staleness_max.map_or(0, |staleness| millis(staleness).max(1)),
@@ -115,6 +118,7 @@ impl TryFrom<wire::Context> for RequestContext {
             staleness_max: duration(context.sheaf_staleness_max_ms),
             is_stale_read: context.stale_read,
             owner: context.sheaf_owner,
+            is_load: context.sheaf_is_load,
             session: (session.client_id != 0).then_some(session),
             timeout: duration(context.max_execution_duration_ms),
         })
@@ -182,6 +186,7 @@ mod tests {
             staleness_max: None,
             is_stale_read: false,
             owner: 0,
+            is_load: false,
             session: None,
             timeout: None,
         };
@@ -201,6 +206,7 @@ mod tests {
             staleness_max: Some(Duration::from_millis(14)),
             is_stale_read: true,
             owner: 9,
+            is_load: true,
             session: Some(SessionStamp { client_id: 7, sequence: 8, low_water_mark: 9, is_part: false }),
             timeout: Some(Duration::from_millis(10)),
             ..sparse.clone()

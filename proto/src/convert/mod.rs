@@ -42,7 +42,7 @@ mod store;
 mod txn;
 mod vocabulary;
 
-pub use command::{check_command, decode_command, encode_command};
+pub use command::{begins_with_load, check_command, decode_command, encode_command};
 pub use context::{ApiVersion, RequestContext};
 pub use error::{Error, Result, non_zero, required};
 pub use field::{Field, all, is_set};

@@ -185,6 +185,11 @@ fn disk_use_of(disk: store::DiskUse) -> DiskUse {
         regions_failed: disk.regions_failed,
         is_compacting: disk.is_compacting,
         lacked_room: disk.state.kv.lacked_room,
+        snapshot_lack: disk.snapshot_lack.map(|lack| proto::admin::SnapshotLack {
+            region_id: lack.region_id.0,
+            needed_bytes: lack.needed_bytes,
+            room_bytes: lack.room_bytes,
+        }),
     }
 }
 

@@ -202,6 +202,7 @@ impl Client<'_> {
             is_stale_read: false,
             session,
             owner: 0,
+            is_load: false,
             timeout: Some(Duration::from_secs(10)),
         };
         let message = self.messages.entry(leader.store_id).or_default();

@@ -52,12 +52,19 @@ pub(crate) async fn measure(options: &Options, summary: &mut Summary) -> Result<
     );
 
     // The first run fills the caches, while the last compactions end.
-    bench("get --warmup 0s --duration 5s").await?;
+    bench("get --no-preload --warmup 0s --duration 5s").await?;
     let used = || anyhow::Ok(cluster.cpu_times()?.iter().sum::<Duration>().as_secs_f64());
-    let (before, count) = (used()?, 300_000);
-    bench(&format!("get --warmup 0s --ops {count}")).await?;
-    summary
-        .add("stores' CPU time for a get", format!("{:.0} µs", 1e6 * (used()? - before) / f64::from(count)));
+    let reads =
+        async || cluster.metrics(0, ["sheaf_read_cache_hits_total", "sheaf_read_cache_misses_total"]).await;
+    let (before, reads_before, count) = (used()?, reads().await?, 300_000);
+    bench(&format!("get --no-preload --warmup 0s --ops {count}")).await?;
+    let (micros, after) = (1e6 * (used()? - before) / f64::from(count), reads().await?);
+    let [hits, misses] = [0, 1].map(|at| after[at] - reads_before[at]);
+    let percent = 100.0 * hits / (hits + misses);
+    summary.add(
+        "stores' CPU time for a get",
+        format!("{micros:.0} µs; {percent:.0} % are answered from the cache"),
+    );
     Ok(())
 }
 

@@ -9,6 +9,7 @@ mod faults;
 mod golden;
 mod instant;
 mod limits;
+mod loads;
 mod notice;
 mod owners;
 mod requests;
@@ -24,7 +25,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, ensure};
-use client::{Checksum, KeyRange};
+use client::{Checksum, KeyMode, KeyRange};
 use tests::{Cluster, Options, Verb, eventually};
 use tokio::{
     process::{Child, Command},
@@ -44,7 +45,11 @@ async fn start(stores: usize) -> Result<Cluster> {
 }
 
 async fn filled(stores: usize) -> Result<Cluster> {
-    let cluster = start(stores).await?;
+    filled_as(KeyMode::Raw, stores).await
+}
+
+async fn filled_as(keys: KeyMode, stores: usize) -> Result<Cluster> {
+    let cluster = Cluster::start(Options { stores, keys, ..Options::default() }).await?;
     let client = cluster.client().await?;
     for first in (0..KEY_COUNT).step_by(256) {
         client

@@ -38,6 +38,7 @@ const STORE_ACTIONS: &[&str] = &[
     "read a lifecycle mark",
     "save the cluster version",
     "stage a snapshot",
+    "list the files of loads",
     "delete a snapshot's file",
     "copy a replica to the trash",
     "delete a file of the trash",

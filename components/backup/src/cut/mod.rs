@@ -224,7 +224,9 @@ impl Cut {
         };
         let mut cause = Error::port("the cut names no store");
         for pass in 0..READ_PASSES {
-            stores.sleep(READ_PAUSE * pass).await;
+            if pass > 0 {
+                stores.sleep(READ_PAUSE * pass).await;
+            }
             let mut order = piece.stores.clone();
             order.sort_by_key(|store| self.failed.borrow().contains(store));
             for store_id in order.into_iter().map(StoreId) {

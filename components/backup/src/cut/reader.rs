@@ -3,18 +3,22 @@
 use std::{
     cell::{Cell, RefCell},
     collections::BTreeSet,
+    ops::ControlFlow,
     rc::Rc,
 };
 
 use bytes::Bytes;
-use futures::lock::Mutex;
-use types::{Instant, KeyRange, Page, WallTime};
+use futures::{future::try_join_all, lock::Mutex};
+use types::{Instant, KeyRange, Page, StoredPair, WallTime};
 
 use super::{
     Cut, Guarantee,
     flaws::{Flaws, disputed_region},
 };
-use crate::{Error, Result, Stores, limits::CUTS_LOST_MAX};
+use crate::{
+    Error, Result, Stores,
+    limits::{CONCURRENCY_MAX, CUTS_LOST_MAX},
+};
 
 /// A reader of one range. Each page has every write that was acknowledged before the first read, or before the first one after
 /// [`Reader::close`]. It holds no write, and takes another cut if a store loses its snapshot. The keys of transactions keep the
@@ -80,16 +84,34 @@ impl<'a, S: Stores> Reader<'a, S> {
         }
     }
 
-    /// Returns the first key of the range, if it has one.
-    pub async fn first_key(&self) -> Result<Option<Bytes>> {
-        let mut rest = self.range.clone();
-        loop {
-            let Page { pairs, next_key } = self.read(&rest).await?;
-            match (pairs.into_iter().next(), next_key) {
-                (None, Some(next_key)) => rest.start_key = next_key,
-                (first, _) => return Ok(first.map(|pair| pair.key)),
+    /// Visits the pairs of the range in order, until the visitor ends it. The first pages of several regions are read together,
+    /// because most of a small region's time is its round trip.
+    pub async fn visit<T>(
+        &self,
+        mut visit: impl FnMut(Vec<StoredPair>) -> ControlFlow<T>,
+    ) -> Result<Option<T>> {
+        let cut = self.cut().await?;
+        // A visitor may need only the first page.
+        let (first, others) = cut.pieces.split_at(1);
+        for pieces in [first].into_iter().chain(others.chunks(CONCURRENCY_MAX)) {
+            let parts = Vec::from_iter(pieces.iter().map(|piece| piece.range.intersection(&self.range)));
+            let pages = try_join_all(parts.iter().map(|part| self.read(part))).await?;
+            for (part, mut page) in parts.into_iter().zip(pages) {
+                loop {
+                    if let ControlFlow::Break(found) = visit(page.pairs) {
+                        return Ok(Some(found));
+                    }
+                    let Some(start_key) = page.next_key else { break };
+                    page = self.read(&KeyRange { start_key, ..part.clone() }).await?;
+                }
             }
         }
+        Ok(None)
+    }
+
+    /// Returns the first key of the range, if it has one.
+    pub async fn first_key(&self) -> Result<Option<Bytes>> {
+        self.visit(|pairs| pairs.into_iter().try_for_each(|pair| ControlFlow::Break(pair.key))).await
     }
 
     /// Returns the present time of the stores.

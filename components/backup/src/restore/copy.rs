@@ -11,7 +11,7 @@ use types::{KeyRange, OpenRestore, Pair, RestoreStage, StoredPair, WallTime};
 use crate::{
     Error, Objects, Progress, Reader, Repository, Restore, Result, Stores, Target,
     changes::scratch::Scratch,
-    limits::{CLOCK_SKEW_MS, CONCURRENCY, EXPIRY_DRIFT_MS},
+    limits::{CLOCK_SKEW_MS, EXPIRY_DRIFT_MS, concurrency_for},
     repository::{
         chunk::{self, Content},
         manifest::Chunk,
@@ -164,8 +164,8 @@ pub(super) async fn for_each<'a>(
     work: impl AsyncFn(&Span<'a>) -> Result<()>,
 ) -> Result<()> {
     progress.begin(stage, spans.iter().map(bytes_of).sum());
-    let work = &work;
-    let parts = spans.chunks(spans.len().div_ceil(CONCURRENCY)).map(|part| async move {
+    let (work, at_once) = (&work, concurrency_for(spans.iter().map(bytes_of)));
+    let parts = spans.chunks(spans.len().div_ceil(at_once)).map(|part| async move {
         for span in part {
             work(span).await?;
             progress.advance(bytes_of(span));

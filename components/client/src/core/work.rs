@@ -4,7 +4,7 @@ use bytes::Bytes;
 use types::{Command, CompareAndSwap, KeyRange, Pair, Query, Scan};
 
 use super::txn::TxnWork;
-use crate::limits::{BATCH_BYTES_MAX, BATCH_KEYS_MAX};
+use crate::limits::{BATCH_BYTES_MAX, BATCH_KEYS_MAX, LOAD_BYTES_MAX, LOAD_KEYS_MAX};
 
 /// A request of an application. Unlike a [`Command`] or a [`Query`], it may span several regions.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -151,10 +151,17 @@ impl Work {
         Position::At(key.clone())
     }
 
+    /// Returns whether a store may write the work as files, if it is large and a part of a bulk load.
+    #[must_use]
+    pub fn may_be_load(&self) -> bool {
+        matches!(self, Work::BatchPut { .. })
+            || matches!(self, Work::Txn(work) if work.is_one_load(&KeyRange::ALL))
+    }
+
     /// Keeps the part of the work for one call to the region with `range`, and returns the rest. The region must hold
     /// [`Work::position`]. A read asks for at most `pairs_max` pairs. A scan is not cut, because it is a cursor (see
     /// [`Work::page`]).
-    pub(super) fn cut(&mut self, range: &KeyRange, pairs_max: u32) -> Option<Work> {
+    pub(super) fn cut(&mut self, range: &KeyRange, pairs_max: u32, is_load: bool) -> Option<Work> {
         match self {
             Work::BatchGet { keys } => {
                 let keys_max = usize::try_from(pairs_max).unwrap_or(usize::MAX).min(BATCH_KEYS_MAX);
@@ -165,9 +172,13 @@ impl Work {
             }
             Work::BatchPut { pairs } => {
                 let sizes = pairs.iter().map(|pair| (&pair.key, pair.key.len() + pair.value.len()));
-                let count = batch_prefix(sizes, range, BATCH_KEYS_MAX);
+                let count = match is_load {
+                    true => prefix_within(sizes, range, LOAD_KEYS_MAX, LOAD_BYTES_MAX),
+                    false => batch_prefix(sizes, range, BATCH_KEYS_MAX),
+                };
                 cut_off(pairs, count).map(|pairs| Work::BatchPut { pairs })
             }
+            Work::Txn(work) if is_load && work.is_one_load(range) => None,
             Work::Txn(work) => work.cut(range).map(Work::Txn),
             Work::Checksum { range: own } => cut_range(own, range).map(|range| Work::Checksum { range }),
             Work::DeleteRange { range: own } => {
@@ -262,11 +273,19 @@ pub(super) fn batch_prefix<'a>(
     range: &KeyRange,
     keys_max: usize,
 ) -> usize {
+    prefix_within(sizes, range, keys_max, BATCH_BYTES_MAX)
+}
+
+fn prefix_within<'a>(
+    sizes: impl Iterator<Item = (&'a Bytes, usize)>,
+    range: &KeyRange,
+    keys_max: usize,
+    bytes_max: usize,
+) -> usize {
     let mut size_bytes = 0;
     let fitting = sizes.take(keys_max).take_while(|(key, len)| {
         size_bytes += len;
-        (size_bytes == *len || size_bytes <= BATCH_BYTES_MAX)
-            && (range.end_key.is_empty() || **key < range.end_key)
+        (size_bytes == *len || size_bytes <= bytes_max) && (range.end_key.is_empty() || **key < range.end_key)
     });
     fitting.count().max(1)
 }

@@ -48,12 +48,13 @@ pub(super) fn named<T>(body: T) -> tonic::Request<T> {
 pub(super) fn encode(
     mut call: Call,
     attempt: Option<&Attempt>,
-    cluster_id: ClusterId,
     timeout: Duration,
     has_keyspaces: bool,
-    owner: u64,
+    driver: &super::Driver,
 ) -> Result<Outgoing, CallError> {
-    let mut context = RequestContext { owner, ..context(&call, attempt, cluster_id, timeout) };
+    let (owner, is_load) = (driver.owner, driver.is_loading && call.work.may_be_load());
+    let mut context =
+        RequestContext { owner, is_load, ..context(&call, attempt, driver.cluster_id(), timeout) };
     if has_keyspaces {
         context.api_version = ApiVersion::V2;
         decode_keys(&mut call.work);
@@ -181,6 +182,7 @@ fn context(
         is_stale_read: false,
         session: call.stamp,
         owner: 0,
+        is_load: false,
         timeout: Some(timeout),
     }
 }

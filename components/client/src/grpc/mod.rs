@@ -80,6 +80,8 @@ pub(crate) struct Driver {
     pub(crate) has_keyspaces: bool,
     /// The owner of the restore for which a [`crate::Loader`] writes, or zero.
     pub(crate) owner: u64,
+    /// True if its batch puts are parts of a bulk load.
+    pub(crate) is_loading: bool,
     /// False if calls [outlast](CallTerms::without_deadline) the deadlines of their requests.
     pub(crate) has_deadlines: bool,
 }
@@ -154,6 +156,7 @@ impl Driver {
             keyspace: None,
             has_keyspaces: false,
             owner: 0,
+            is_loading: false,
             has_deadlines: true,
         })
     }
@@ -167,8 +170,15 @@ impl Driver {
         recorded.map_err(|reason| Error::Failed(Cause::NotSent(format!("record the deletion: {reason}"))))
     }
 
-    /// Returns a driver for one keyspace, which shares this one's knowledge of regions.
+    /// Returns a driver for one keyspace.
     pub(crate) fn in_keyspace(&self, part: KeyspacePart) -> Driver {
+        let mut driver = self.sibling();
+        (driver.keyspace, driver.has_keyspaces) = (Some(part), !part.is_txn());
+        driver
+    }
+
+    /// Returns a driver with connections of its own, which shares this one's knowledge of regions.
+    pub(crate) fn sibling(&self) -> Driver {
         Driver {
             options: self.options.clone(),
             placement: Arc::clone(&self.placement),
@@ -177,8 +187,6 @@ impl Driver {
             routing: Arc::clone(&self.routing),
             stores: RwLock::default(),
             turn: AtomicUsize::new(0),
-            keyspace: Some(part),
-            has_keyspaces: !part.is_txn(),
             ..*self
         }
     }
@@ -349,8 +357,7 @@ impl Driver {
         let terms = if is_replica_read { terms.for_replica() } else { terms };
         let has_keyspaces = self.has_keyspaces
             || (matches!(call.work, Work::Txn(_)) && self.key_mode() == KeyMode::Keyspaces);
-        let message =
-            message::encode(call, attempt, self.cluster_id(), terms.timeout, has_keyspaces, self.owner)?;
+        let message = message::encode(call, attempt, terms.timeout, has_keyspaces, self)?;
         let mut result = link
             .call(message, terms)
             .await
@@ -382,7 +389,9 @@ impl<D: Deref<Target = Driver>> Execution<D> {
         policy: RetryPolicy,
         session: Option<SharedCalls>,
     ) -> Execution<D> {
-        Execution { driver, request: Request::new(work, policy), session }
+        let mut request = Request::new(work, policy);
+        request.is_load = driver.is_loading;
+        Execution { driver, request, session }
     }
 
     /// Runs the request to its end.

@@ -490,6 +490,7 @@ fn apply(state: &mut State, command: Command) -> Outcome {
         | Command::Fence { .. }
         | Command::Feeds(_)
         | Command::RemoveExpired { .. }
+        | Command::Load(_)
         | Command::Txn(_) => {
             unreachable!("not sent here")
         }

@@ -214,7 +214,7 @@ pub(super) async fn record(
     )
 }
 
-pub(super) fn parse_rate(text: &str) -> std::result::Result<u64, String> {
+pub(crate) fn parse_rate(text: &str) -> std::result::Result<u64, String> {
     let rate = input::size(text.trim().trim_end_matches("/s"))?;
     if (1..RATE_MIN).contains(&rate) {
         Err("it is below 64KiB: write a unit, as in 32MiB".to_owned())

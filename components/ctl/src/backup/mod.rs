@@ -25,6 +25,7 @@ use tokio::{
 };
 use types::KeyMode;
 
+pub(crate) use self::create::parse_rate;
 pub use self::storage::key::KEY_FILE_VARIABLE;
 use crate::{Changing, Code, Failure, Moment, Result, print_error, units};
 
@@ -84,7 +85,7 @@ pub(crate) async fn run(verb: Verb) -> Result<Code> {
 }
 
 /// Awaits a procedure, and shows its progress meanwhile. Fails at Ctrl-C.
-async fn watch<T>(progress: &Progress, work: impl Future<Output = T>) -> Result<T> {
+pub(crate) async fn watch<T>(progress: &Progress, work: impl Future<Output = T>) -> Result<T> {
     let (mut work, mut interrupt) = (Box::pin(work), pin!(ctrl_c()));
     let (mut estimate, mut shown) = (Estimate::new(Instant::now()), (None, Instant::now()));
     loop {

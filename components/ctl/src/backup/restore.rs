@@ -27,9 +27,6 @@ use crate::{
     print_error, print_line, units,
 };
 
-/// The size of regions in a cluster whose stores split none by themselves.
-const REGION_BYTES_DEFAULT: u64 = types::RegionSize::AUTO_MIN.size_bytes;
-
 /// The longest wait for the repository after a failure, of which it may be the cause.
 const WITHDRAW_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -192,10 +189,6 @@ async fn prepare<'a>(
     timeline: Option<Timeline>,
 ) -> Result<Restore<'a>> {
     let (cluster_id, key_mode) = (cluster.settings.cluster_id.0, cluster.settings.key_mode);
-    // Half of the size at which a store splits leaves room to grow.
-    let split_bytes =
-        cluster.status.stores.iter().filter_map(|view| view.stats).map(|stats| stats.region_split_bytes);
-    let region_bytes = split_bytes.filter(|bytes| *bytes > 0).min().unwrap_or(REGION_BYTES_DEFAULT) / 2;
     let options = RestoreOptions {
         id: args.id,
         at,
@@ -203,7 +196,7 @@ async fn prepare<'a>(
         fold_bytes_max: None,
         cluster_id,
         range,
-        region_bytes,
+        region_bytes: 0,
         replaces: args.replace,
         is_resumed: false,
     };
@@ -225,9 +218,7 @@ async fn prepare<'a>(
     check_cluster(args, cluster, &restore.manifest)?;
     // The region size will rise with the restored data. Stores split the regions that are filled before that.
     let data_bytes = restore.manifest.totals(&restore.options.range).bytes;
-    let store_count = (cluster.status.stores.len() as u64).max(cluster.settings.voter_count.into());
-    let store_bytes = data_bytes / store_count.max(1) * u64::from(cluster.settings.voter_count);
-    restore.options.region_bytes = region_bytes.max(types::RegionSize::auto_bytes(store_bytes) / 2);
+    restore.options.region_bytes = crate::presplit::region_bytes(&cluster.status, data_bytes);
     Ok(restore)
 }
 

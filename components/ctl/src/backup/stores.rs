@@ -15,7 +15,6 @@ use proto::{
         self, ClusterStatusResponse, CutRequest, FenceRequest, ListRegionsRequest,
         backup_client::BackupClient,
     },
-    pdpb::{RequestHeader, SplitAndScatterRegionsRequest, pd_client::PdClient},
     placement::{ChangeSettings, GetRestores, SettingsRow},
 };
 use tokio::{
@@ -32,16 +31,13 @@ use crate::{
     Code, Context, Endpoints, Failure, Result,
     cluster::{keys_of, store_lines},
     context::Channel,
-    print_error,
+    presplit, print_error,
     request::patiently,
     setting,
 };
 
-/// The longest silence of a store. It is longer than a split with its scatter; the procedures wait less for all else.
+/// The longest silence of a store. The procedures wait less.
 const CALL_TIMEOUT: Duration = Duration::from_secs(90);
-
-/// The keys of one call that splits regions.
-const SPLIT_KEYS_MAX: usize = 1_024;
 
 /// The attempts at a change of placement's records, and the pause between two. They outlast an election.
 const RECORD_ATTEMPTS: u32 = 10;
@@ -227,15 +223,7 @@ impl Cluster {
 
     /// Splits and scatters regions. Returns whether one begins at each key.
     async fn split_at(&self, keys: &[Bytes]) -> Result<bool> {
-        let request = SplitAndScatterRegionsRequest {
-            header: Some(RequestHeader { cluster_id: self.settings.cluster_id.0, sender_id: 0 }),
-            split_keys: keys.to_vec(),
-            group: "restore".to_owned(),
-            retry_limit: 0,
-        };
-        let question =
-            async |channel| PdClient::new(channel).split_and_scatter_regions(request.clone()).await;
-        Ok(self.any().call(CALL_TIMEOUT, "split the range", question).await?.split_finished_percentage == 100)
+        presplit::split(&self.any(), self.settings.cluster_id, "restore", keys).await
     }
 
     /// Ends the transactions with keys in a closed range. A deletion there also removes the status of their primaries, and without
@@ -435,11 +423,7 @@ impl Target for Cluster {
     }
 
     async fn split(&self, keys: Vec<Bytes>) -> backup::Result<()> {
-        for keys in keys.chunks(SPLIT_KEYS_MAX) {
-            // Stores split a region that this has missed by its size, and placement balances it.
-            self.split_at(keys).await.map_err(Error::port)?;
-        }
-        Ok(())
+        self.split_at(&keys).await.map(drop).map_err(Error::port)
     }
 
     async fn put(&self, restore: &OpenRestore, pairs: Vec<Pair>) -> backup::Result<()> {

@@ -378,6 +378,14 @@ fn of_stats(status: &ClusterStatusResponse, vitals: &Vitals) -> Vec<Finding> {
         );
         found.push(Finding::new(kinds::DISK_FULL, what, &drain).since(Some(began)));
     }
+    if let Some(lack) = vitals.disk_use.and_then(|disk| disk.snapshot_lack) {
+        let [needed, room] = [lack.needed_bytes, lack.room_bytes].map(units::size);
+        let region = lack.region_id;
+        let what = format!(
+            "store {id} has {room} of headroom, and refuses a snapshot of region {region} that needs about {needed}"
+        );
+        found.push(Finding::new(kinds::DISK_FULL, what, &format!("free space there, or {drain}")));
+    }
     if let Some(own) =
         vitals.certificate.as_ref().filter(|own| Moment(own.expires_at_millis).left() < EXPIRY_WARNING)
     {

@@ -2,6 +2,7 @@
 
 use std::{
     io::{self, BufWriter, Write},
+    ops::ControlFlow,
     path::{Path, PathBuf},
 };
 
@@ -94,22 +95,16 @@ async fn export(
         Some(part) => part.user_key(&key),
         None => key_mode.named_bound(key),
     };
-    let (reader, mut rows) =
-        (Reader::new(&cluster, range.clone()), RowWriter::new(format, BufWriter::new(sink)));
+    let (reader, mut rows) = (Reader::new(&cluster, range), RowWriter::new(format, BufWriter::new(sink)));
     let copy = async {
-        let (mut key_count, mut next_key) = (0, Some(range.start_key.clone()));
-        while let Some(start_key) = next_key {
-            let mut page = reader
-                .read(&KeyRange { start_key, ..range.clone() })
-                .await
-                .map_err(|error| cluster.failure(error))?;
-            page.pairs.iter_mut().for_each(|pair| pair.key = user_key(pair.key.clone()));
-            if let Err(error) = rows.write(&page.pairs) {
-                return Ok(Err(error));
-            }
-            (key_count, next_key) = (key_count + page.pairs.len() as u64, page.next_key);
-        }
-        Ok(rows.flush().map(|()| key_count))
+        let mut key_count = 0;
+        let visited = reader.visit(|mut pairs| {
+            pairs.iter_mut().for_each(|pair| pair.key = user_key(pair.key.clone()));
+            key_count += pairs.len() as u64;
+            rows.write(&pairs).map_or_else(ControlFlow::Break, ControlFlow::Continue)
+        });
+        let failed = visited.await.map_err(|error| cluster.failure(error))?;
+        Ok(failed.map_or_else(|| rows.flush().map(|()| key_count), Err))
     };
     let copied = tokio::select! {
         copied = Box::pin(copy) => copied,

@@ -7,19 +7,28 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use client::{Bytes, Client, KeyMode, Pair, core::Work};
-use types::{KeyspacePart, WallTime, memcomparable::encode_key};
+use backup::Progress;
+use client::{Bytes, KeyMode};
+use types::{KeyspacePart, memcomparable::encode_key};
 use xxhash_rust::xxh3::xxh3_128_with_seed;
 
-use super::file::{Format, RowReader};
+use super::{
+    file::{Format, RowReader},
+    upload::Upload,
+};
 use crate::{
-    Changing, Code, Failure, Moment, Result, backup::records::Records, keyspace_args::KeyspaceArgs,
-    lines::Flaw, print_line, request::patiently, units,
+    Changing, Code, Failure, Result,
+    backup::{parse_rate, records::Records, watch},
+    keyspace_args::KeyspaceArgs,
+    lines::Flaw,
+    presplit, print_error, print_line, units,
 };
 
-/// The bytes and the pairs at which a batch is full.
-const BATCH_BYTES: usize = 4 << 20;
-const BATCH_PAIRS: usize = 8_192;
+/// The batches under way.
+const BATCHES_MAX: usize = 4;
+
+/// The bytes of a file for which the first pass notes one key, to split at.
+const SAMPLE_BYTES: u64 = 256 << 10;
 
 /// The bits of a row's number beside the hash of its key. The other 88 tell billions of keys apart.
 const ROW_BITS: u32 = 40;
@@ -33,6 +42,9 @@ pub struct Args {
     /// The file format. Default: detected from the first lines.
     #[arg(long, value_enum)]
     format: Option<Format>,
+    /// Maximum bytes of keys and values to write in a second, such as 32MiB; 0 for no limit.
+    #[arg(long, value_name = "SIZE", default_value = "0", value_parser = parse_rate)]
+    rate: u64,
     #[command(flatten)]
     keyspace: KeyspaceArgs,
     #[command(flatten)]
@@ -49,9 +61,45 @@ struct Survey {
     refused: Option<Flaw>,
     /// The numbers of the rows whose keys come again, ascending.
     superseded: Vec<u64>,
+    ascends: bool,
+    /// Some keys, each with the bytes of the file up to its row.
+    samples: Vec<(Bytes, u64)>,
 }
 
-pub(super) async fn run(Args { file, format, keyspace, changing }: Args) -> Result<Code> {
+impl Survey {
+    /// Returns keys that divide the rows into parts of about this size.
+    fn split_keys(&self, region_bytes: u64) -> Vec<Bytes> {
+        let starts = [0].into_iter().chain(self.samples.iter().map(|(_, end)| *end));
+        let mut weighted =
+            Vec::from_iter(self.samples.iter().zip(starts).map(|((key, end), start)| (key, end - start)));
+        weighted.sort_unstable();
+        let mut bytes = 0;
+        weighted.retain(|(_, weight)| {
+            bytes += weight;
+            bytes > region_bytes && std::mem::take(&mut bytes) > 0
+        });
+        weighted.dedup_by_key(|(key, _)| *key);
+        weighted.into_iter().map(|(key, _)| key.clone()).collect()
+    }
+
+    fn consequences(&self, name: &str) -> String {
+        let Survey { row_count, size_bytes, skipped_count, ref superseded, .. } = *self;
+        let (keys, size) =
+            (units::counted(row_count - superseded.len() as u64, "key"), units::size(size_bytes));
+        let mut text =
+            format!("This sets {keys} ({size}) from {name}, and replaces the values of those that exist");
+        if skipped_count > 0 {
+            text += &format!("\nIt skips {} above the data", units::counted(skipped_count, "line"));
+        }
+        if !superseded.is_empty() {
+            let rows = units::counted(superseded.len() as u64, "row");
+            text += &format!("\nIt skips {rows} whose key appears again later");
+        }
+        text
+    }
+}
+
+pub(super) async fn run(Args { file, format, rate, keyspace, changing }: Args) -> Result<Code> {
     let name = if file == Path::new("-") { "standard input".to_owned() } else { file.display().to_string() };
     let unreadable = |error| Failure::new(Code::Usage, format!("could not read {name}")).because(&error);
     let flawed =
@@ -68,43 +116,38 @@ pub(super) async fn run(Args { file, format, keyspace, changing }: Args) -> Resu
             format!("nothing was written: {name}, line {line}: {cause}"),
         ));
     }
-    let Survey { row_count, size_bytes, skipped_count, superseded, .. } = survey;
-    let (keys, size) = (units::counted(row_count - superseded.len() as u64, "key"), units::size(size_bytes));
-    let mut consequences =
-        format!("This sets {keys} ({size}) from {name}, and replaces the values of those that exist");
-    if skipped_count > 0 {
-        consequences += &format!("\nIt skips {} above the data", units::counted(skipped_count, "line"));
-    }
-    if !superseded.is_empty() {
-        consequences += &format!(
-            "\nIt skips {} whose key appears again later",
-            units::counted(superseded.len() as u64, "row")
-        );
-    }
+    let mut consequences = survey.consequences(&name);
     // The role of a client may write keys, but not read the status.
-    if let Some(open) = context.status().await.ok().and_then(|status| Records::of(&status).open_restore()) {
+    let status = context.status().await.unwrap_or_default();
+    if let Some(open) = Records::of(&status).open_restore() {
         consequences += &format!("\nWARNING: {open} It may delete imported keys there");
     }
     if !changing.is_agreed(&consequences)? {
         return Ok(Code::Done);
     }
-    let mut rows = rows_of(&source, format).map_err(flawed)?;
-    let (mut written_count, mut expired_count, mut is_done) = (0, 0, false);
-    while !is_done {
-        let (mut pairs, mut bytes, now) = (Vec::new(), 0, WallTime(Moment::now().0));
-        while !is_done && bytes < BATCH_BYTES && pairs.len() < BATCH_PAIRS {
-            match rows.read().map_err(flawed)?.map(|row| row.into_pair(now)) {
-                Some(_) if superseded.binary_search(&rows.count).is_ok() => {}
-                Some(Some(pair)) => {
-                    bytes += pair.key.len() + pair.value.len();
-                    pairs.push(pair);
-                }
-                Some(None) => expired_count += 1,
-                None => is_done = true,
-            }
-        }
-        written_count += write(&client, pairs, written_count).await?;
+    let bounds = survey.split_keys(presplit::region_bytes(&status, survey.size_bytes));
+    let split_keys: Vec<_> = bounds.iter().map(|key| client.stored_bound(key.clone())).collect();
+    if Box::pin(presplit::split(&context, client.cluster_id(), "import", &split_keys)).await.is_err() {
+        print_error("WARNING: the range could not be split in advance, so stores split it as it grows.");
     }
+    // Only the batches of ascending keys find their ranges empty.
+    let (client, progress) =
+        (if survey.ascends { client.for_loading() } else { client }, Progress::default());
+    // Unless it loads, a client of transactions divides each batch, and commits the parts together.
+    let at_once = if client.is_transactional() && !survey.ascends { 1 } else { BATCHES_MAX };
+    let (written_count, expired_count) = Default::default();
+    let upload = Upload {
+        client: &client,
+        at_once,
+        bytes_per_second: rate,
+        progress: &progress,
+        written_count,
+        expired_count,
+    };
+    progress.begin("importing", survey.size_bytes);
+    watch(&progress, upload.run(move || rows_of(source, format), survey.superseded, bounds, flawed))
+        .await??;
+    let (written_count, expired_count) = (upload.written_count.get(), upload.expired_count.get());
     let expired = if expired_count == 0 {
         String::new()
     } else {
@@ -128,7 +171,10 @@ fn open(path: &Path) -> io::Result<File> {
     Ok(copy)
 }
 
-fn rows_of(mut source: &File, format: Option<Format>) -> std::result::Result<RowReader<&File>, Flaw> {
+fn rows_of<R: io::Read + Seek>(
+    mut source: R,
+    format: Option<Format>,
+) -> std::result::Result<RowReader<R>, Flaw> {
     source.rewind().map_err(|error| Flaw { line: 1, cause: error.to_string() })?;
     RowReader::new(source, format)
 }
@@ -156,13 +202,16 @@ fn survey(
                 row.check(&stored_key, is_txn).err().map(|cause| Flaw { line: rows.line, cause });
         }
         ascends &= survey.row_count == 1 || last_key < row.pair.key;
+        if survey.size_bytes >= survey.samples.last().map_or(0, |(_, end)| *end) + SAMPLE_BYTES {
+            survey.samples.push((Bytes::copy_from_slice(&row.pair.key), survey.size_bytes));
+        }
         last_key = row.pair.key;
     }
     // The keys of an export ascend, so it needs no memory for each row.
     if !ascends {
         survey.superseded = find_superseded(rows_of(source, format)?)?;
     }
-    Ok(survey)
+    Ok(Survey { ascends, ..survey })
 }
 
 fn find_superseded(mut rows: RowReader<&File>) -> std::result::Result<Vec<u64>, Flaw> {
@@ -175,16 +224,4 @@ fn find_superseded(mut rows: RowReader<&File>) -> std::result::Result<Vec<u64>, 
     let mut numbers: Vec<_> = earlier.flat_map(|pair| u64::try_from(pair[0] % (1 << ROW_BITS))).collect();
     numbers.sort_unstable();
     Ok(numbers)
-}
-
-async fn write(client: &Client, pairs: Vec<Pair>, written_count: u64) -> Result<u64> {
-    let (count, work) = (pairs.len() as u64, Work::BatchPut { pairs });
-    let written = patiently("write the keys", async || client.run(work.clone()).await).await;
-    let hint = || {
-        format!(
-            "the first {} and perhaps some more are written: repeat the command",
-            units::counted(written_count, "key")
-        )
-    };
-    written.map(|_| count).map_err(|failure| failure.hint(hint()))
 }

@@ -5,6 +5,7 @@ mod file;
 mod import;
 mod printer;
 mod single;
+mod upload;
 mod watch;
 
 use client::{
@@ -107,9 +108,12 @@ pub(crate) async fn run(verb: Verb) -> Result<Code> {
         Verb::Delete(args) => single::delete(args).await,
         Verb::Export(args) => Box::pin(export::run(args)).await,
         Verb::Watch(args) => Box::pin(watch::run(args)).await,
-        Verb::Import(args) => import::run(args).await,
+        Verb::Import(args) => Box::pin(import::run(args)).await,
         Verb::Scan { range, keyspace, limit, key_format, reading } => {
-            reading.show(async |context| scan(context, &range, &keyspace, limit, key_format).await).await
+            let is_json = reading.output.is_json();
+            reading
+                .show(async |context| scan(context, &range, &keyspace, limit, key_format, is_json).await)
+                .await
         }
         Verb::Count { range, keyspace, key_format, reading } => {
             reading.show(async |context| count(context, &range, &keyspace, key_format).await).await
@@ -123,6 +127,7 @@ async fn scan(
     keyspace: &KeyspaceArgs,
     limit: u32,
     format: KeyFormat,
+    is_json: bool,
 ) -> Result<Answer> {
     let range = range.range(format).map_err(|reason| Failure::new(Code::Usage, reason))?;
     let client = keyspace.client(context).await?;
@@ -131,24 +136,22 @@ async fn scan(
     let mut found = found.map_err(|error| failure("scan the keys", &error))?;
     let rest = found.get(limit as usize).map(|(key, _)| KeyRange::new(key.clone(), range.end_key));
     found.truncate(limit as usize);
-    let pairs: Vec<_> = found.iter().map(|(key, value)| Pair::new(key, value, format)).collect();
-    let table = Table::new(
-        [Left("KEY"), Left("VALUE")],
-        pairs.iter().map(|pair| [pair.key.clone().into(), pair.value.clone().into()]),
-    );
-    Ok(Answer::new(
-        "sheaf.key.scan/v1",
-        json!({ "pairs": pairs, "has_more": rest.is_some() }),
-        units::counted(pairs.len() as u64, "key"),
-    )
-    .table("pairs", table)
-    .lacking(rest.map(|rest| {
-        format!(
-            "There are more: sheaf key scan {}{} --limit {limit}",
-            format.flags_of(&rest),
-            keyspace.flags()
-        )
-    })))
+    let head = units::counted(found.len() as u64, "key");
+    // A row takes several times its bytes in each form, so only the one that is shown is made.
+    let mut pairs = found.into_iter().map(|(key, value)| Pair::new(&key, &value, format));
+    let objects = Vec::from_iter(pairs.by_ref().take(if is_json { usize::MAX } else { 0 }));
+    let table =
+        Table::new([Left("KEY"), Left("VALUE")], pairs.map(|pair| [pair.key.into(), pair.value.into()]));
+    Ok(Answer::new("sheaf.key.scan/v1", json!({ "has_more": rest.is_some() }), head)
+        .with("pairs", objects)
+        .table("pairs", table)
+        .lacking(rest.map(|rest| {
+            format!(
+                "There are more: sheaf key scan {}{} --limit {limit}",
+                format.flags_of(&rest),
+                keyspace.flags()
+            )
+        })))
 }
 
 async fn count(

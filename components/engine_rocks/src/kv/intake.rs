@@ -369,7 +369,7 @@ fn delete_stored(span: Span, before: &Snapshot, batch: &mut KvBatch) {
     let mut blob_bytes = None;
     let read_size =
         |key: &[u8]| before.get(key).map_or(NARROWED_BYTES_MAX, |value| value.unwrap_or_default().len());
-    let ending = before.scan_or_report(&mut span.clone(), false, true, &mut |key, value| {
+    let ending = before.scan_or_report(&mut span.clone(), false, before.limits(true), &mut |key, value| {
         keys.push(key.to_vec());
         let value_bytes =
             if value.is_empty() { *blob_bytes.get_or_insert_with(|| read_size(key)) } else { value.len() };

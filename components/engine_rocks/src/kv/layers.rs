@@ -16,11 +16,11 @@ use parking_lot::RwLock;
 use rocksdb::{ErrorKind, ReadOptions, ReadTier};
 use self_cell::self_cell;
 
-use super::buffer::Buffer;
+use super::{buffer::Buffer, spans::Span};
 use crate::{
     error,
     kv::Database,
-    rocks::{DbSnapshot, RocksError},
+    rocks::{DbSnapshot, KeyScan, RocksError},
 };
 
 /// The state of the data at one moment, as far as it is in this layer and those below.
@@ -51,9 +51,11 @@ pub(super) struct Limits {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Purpose {
     Client,
+    /// A client's scan that needs no blob files.
+    Keys,
     /// The blocks that it reads stay out of the cache.
     Bulk,
-    /// Its scans also read no blob files.
+    /// Its scans also read no blob files, and may show later writes.
     Sizes,
 }
 
@@ -78,10 +80,18 @@ self_cell! {
 impl Limits {
     fn options(self) -> ReadOptions {
         let mut options = ReadOptions::default();
-        options.set_read_tier(if self.may_wait { ReadTier::All } else { ReadTier::BlockCache });
-        options.fill_cache(self.purpose == Purpose::Client);
+        options.set_read_tier(self.tier());
+        options.fill_cache(self.fills_cache());
         options.set_max_skippable_internal_keys(self.skipped_max.unwrap_or(0));
         options
+    }
+
+    fn tier(self) -> ReadTier {
+        if self.may_wait { ReadTier::All } else { ReadTier::BlockCache }
+    }
+
+    fn fills_cache(self) -> bool {
+        matches!(self.purpose, Purpose::Client | Purpose::Keys)
     }
 }
 
@@ -108,18 +118,28 @@ impl Layer for OwnedSnapshot {
         if !end_key.is_empty() && start_key >= end_key {
             return Ok(Ending::Done);
         }
-        let mut options = limits.options();
-        if limits.purpose == Purpose::Sizes && !is_reverse && !end_key.is_empty() {
-            let db = &self.borrow_owner().db;
-            let Some(rest) = db.scan_without_blobs(start_key, end_key, limits.skipped_max, visit) else {
-                return Ok(Ending::Done);
+        let (mut options, mut rest) = (limits.options(), Span::new(start_key, end_key));
+        if matches!(limits.purpose, Purpose::Keys | Purpose::Sizes) && !end_key.is_empty() {
+            let scan = KeyScan {
+                is_reverse,
+                tier: limits.tier(),
+                fills_cache: limits.fills_cache(),
+                skipped_max: limits.skipped_max,
+                sequence: (limits.purpose == Purpose::Keys)
+                    .then(|| self.borrow_dependent().sequence_number()),
             };
-            options.set_iterate_lower_bound(rest);
-        } else {
-            options.set_iterate_lower_bound(start_key);
+            let has_ended =
+                self.borrow_owner().db.scan_without_blobs(start_key, end_key, &scan, &mut |key, value| {
+                    rest.keep_behind(key, is_reverse);
+                    visit(key, value)
+                });
+            if has_ended || rest.is_empty() {
+                return Ok(Ending::Done);
+            }
         }
+        options.set_iterate_lower_bound(rest.start);
         if !end_key.is_empty() {
-            options.set_iterate_upper_bound(end_key);
+            options.set_iterate_upper_bound(rest.end);
         }
         let mut rows = self.borrow_dependent().rows(options);
         if is_reverse {

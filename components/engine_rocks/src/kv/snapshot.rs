@@ -35,8 +35,12 @@ pub(super) struct Snapshot {
 struct WithoutWaiting<'a>(&'a Snapshot);
 
 impl Snapshot {
-    fn limits(&self, may_wait: bool) -> Limits {
+    pub(super) fn limits(&self, may_wait: bool) -> Limits {
         Limits { may_wait, skipped_max: None, purpose: self.purpose }
+    }
+
+    fn limits_for_keys(&self, may_wait: bool) -> Limits {
+        Limits { purpose: Purpose::Keys, ..self.limits(may_wait) }
     }
 
     /// Scans a range, unless it has many deleted keys in a row. `rest` becomes the part behind the last pair that was visited.
@@ -44,10 +48,10 @@ impl Snapshot {
         &self,
         rest: &mut Span,
         is_reverse: bool,
-        may_wait: bool,
+        limits: Limits,
         visit: Visit<'_>,
     ) -> Result<Ending> {
-        let limits = Limits { skipped_max: Some(SKIPPED_MAX), ..self.limits(may_wait) };
+        let limits = Limits { skipped_max: Some(SKIPPED_MAX), ..limits };
         let ending = self.scan_within(rest, is_reverse, limits, visit)?;
         if ending == Ending::TooManySkipped {
             // If too many reports wait, a later scan repeats this one.
@@ -98,9 +102,9 @@ impl Snapshot {
         Ok(Ending::Done)
     }
 
-    fn scan_if(
+    fn scan_with(
         &self,
-        may_wait: bool,
+        limits: Limits,
         start_key: &[u8],
         end_key: &[u8],
         is_reverse: bool,
@@ -108,16 +112,18 @@ impl Snapshot {
     ) -> Result<()> {
         if end_key.is_empty() {
             // Only tools scan without an end.
-            return self.layers.scan(start_key, end_key, is_reverse, self.limits(may_wait), visit).map(drop);
+            return self.layers.scan(start_key, end_key, is_reverse, limits, visit).map(drop);
         }
         let mut rest = Span::new(start_key, end_key);
-        if may_wait && self.purpose == Purpose::Sizes {
+        if limits.may_wait && limits.purpose == Purpose::Sizes {
             // No client waits for it, so it has nothing to report.
             return self.scan_all(rest, is_reverse, visit);
         }
-        match self.scan_or_report(&mut rest, is_reverse, may_wait, visit)? {
+        match self.scan_or_report(&mut rest, is_reverse, limits, visit)? {
             Ending::Done => Ok(()),
-            Ending::TooManySkipped if may_wait => self.scan_all(rest, is_reverse, visit),
+            Ending::TooManySkipped if limits.may_wait => {
+                self.scan_within(&mut rest, is_reverse, limits, visit).map(drop)
+            }
             Ending::TooManySkipped => Err(Error::WouldWait),
         }
     }
@@ -129,7 +135,11 @@ impl KvSnapshot for Snapshot {
     }
 
     fn scan(&self, start_key: &[u8], end_key: &[u8], is_reverse: bool, visit: Visit<'_>) -> Result<()> {
-        self.scan_if(true, start_key, end_key, is_reverse, visit)
+        self.scan_with(self.limits(true), start_key, end_key, is_reverse, visit)
+    }
+
+    fn scan_keys(&self, start_key: &[u8], end_key: &[u8], is_reverse: bool, visit: Visit<'_>) -> Result<()> {
+        self.scan_with(self.limits_for_keys(true), start_key, end_key, is_reverse, visit)
     }
 
     fn without_waiting(&self) -> Box<dyn KvSnapshot + '_> {
@@ -143,7 +153,11 @@ impl KvSnapshot for WithoutWaiting<'_> {
     }
 
     fn scan(&self, start_key: &[u8], end_key: &[u8], is_reverse: bool, visit: Visit<'_>) -> Result<()> {
-        self.0.scan_if(false, start_key, end_key, is_reverse, visit)
+        self.0.scan_with(self.0.limits(false), start_key, end_key, is_reverse, visit)
+    }
+
+    fn scan_keys(&self, start_key: &[u8], end_key: &[u8], is_reverse: bool, visit: Visit<'_>) -> Result<()> {
+        self.0.scan_with(self.0.limits_for_keys(false), start_key, end_key, is_reverse, visit)
     }
 
     fn without_waiting(&self) -> Box<dyn KvSnapshot + '_> {

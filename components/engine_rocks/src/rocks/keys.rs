@@ -5,51 +5,72 @@ use std::{ffi::c_char, ptr, slice};
 
 use engine::Visit;
 use librocksdb_sys as ffi;
-use rocksdb::AsRawPtr;
+use rocksdb::{AsRawPtr, ReadTier};
 
 use super::Db;
 
+/// The choices for such a scan.
+pub(crate) struct KeyScan {
+    pub(crate) is_reverse: bool,
+    pub(crate) tier: ReadTier,
+    pub(crate) fills_cache: bool,
+    /// The most deleted rows in a row.
+    pub(crate) skipped_max: Option<u64>,
+    /// The sequence number of the snapshot that it must show; `None`: it shows the present pairs. The crate hides its snapshots
+    /// from the C API, so the scan can show one only until the database takes its next buffer of writes.
+    pub(crate) sequence: Option<u64>,
+}
+
 impl Db {
-    /// Visits the present pairs of `[start_key, end_key)`, with an empty value in place of each that lies in a blob file. After
-    /// a failure, or more than `skipped_max` deleted rows in a row, it returns the first key that it has not passed. An ordinary scan
-    /// from there finds the cause.
+    /// Visits the pairs of `[start_key, end_key)`, with an empty value in place of each that lies in a blob file. Returns false if it
+    /// could not reach the end. An ordinary scan of the remaining keys then finds the cause, or reads them.
     pub(crate) fn scan_without_blobs(
         &self,
         start_key: &[u8],
         end_key: &[u8],
-        skipped_max: Option<u64>,
+        scan: &KeyScan,
         visit: Visit<'_>,
-    ) -> Option<Vec<u8>> {
-        let (mut rest, mut error) = (start_key.to_vec(), ptr::null_mut());
+    ) -> bool {
+        let mut error = ptr::null_mut();
         // SAFETY: The database and both keys are borrowed for the whole block, and the options outlive the iterator. A row is
         // read only while the iterator is valid, and the visitor cannot keep it beyond its call. A panic only leaks.
         unsafe {
             let options = ffi::rocksdb_readoptions_create();
             ffi::rocksdb_readoptions_set_allow_unprepared_value(options, 1);
-            ffi::rocksdb_readoptions_set_max_skippable_internal_keys(options, skipped_max.unwrap_or(0));
-            ffi::rocksdb_readoptions_set_fill_cache(options, 0);
+            ffi::rocksdb_readoptions_set_max_skippable_internal_keys(options, scan.skipped_max.unwrap_or(0));
+            ffi::rocksdb_readoptions_set_read_tier(options, scan.tier as i32);
+            ffi::rocksdb_readoptions_set_fill_cache(options, scan.fills_cache.into());
+            ffi::rocksdb_readoptions_set_iterate_lower_bound(
+                options,
+                start_key.as_ptr().cast(),
+                start_key.len(),
+            );
             ffi::rocksdb_readoptions_set_iterate_upper_bound(options, end_key.as_ptr().cast(), end_key.len());
             let rows = ffi::rocksdb_create_iterator(self.raw.as_raw_ptr(), options);
+            // An iterator shows the state at its creation, so the check comes after that.
+            let is_current = scan.sequence.is_none_or(|sequence| sequence == self.latest_sequence_number());
             let bytes = |at: *const c_char, len| {
                 if len == 0 { &[][..] } else { slice::from_raw_parts(at.cast::<u8>(), len) }
             };
-            ffi::rocksdb_iter_seek(rows, start_key.as_ptr().cast(), start_key.len());
+            match (is_current, scan.is_reverse) {
+                (true, true) => ffi::rocksdb_iter_seek_to_last(rows),
+                (true, false) => ffi::rocksdb_iter_seek_to_first(rows),
+                (false, _) => {}
+            }
             while ffi::rocksdb_iter_valid(rows) != 0 {
                 let (mut key_len, mut value_len) = (0, 0);
                 let key = bytes(ffi::rocksdb_iter_key(rows, &raw mut key_len), key_len);
                 let value = bytes(ffi::rocksdb_iter_value(rows, &raw mut value_len), value_len);
-                key.clone_into(&mut rest);
-                rest.push(0);
                 if visit(key, value).is_break() {
                     break;
                 }
-                ffi::rocksdb_iter_next(rows);
+                if scan.is_reverse { ffi::rocksdb_iter_prev(rows) } else { ffi::rocksdb_iter_next(rows) }
             }
             ffi::rocksdb_iter_get_error(rows, &raw mut error);
             ffi::rocksdb_free(error.cast());
             ffi::rocksdb_iter_destroy(rows);
             ffi::rocksdb_readoptions_destroy(options);
+            is_current && error.is_null()
         }
-        (!error.is_null()).then_some(rest)
     }
 }

@@ -17,7 +17,7 @@ use rocksdb::{
     WriteOptions, properties,
 };
 
-pub(crate) use self::{calls::RocksError, rows::Rows, settings::Override};
+pub(crate) use self::{calls::RocksError, keys::KeyScan, rows::Rows, settings::Override};
 use self::{
     calls::{Calls, NO_SPACE},
     settings::Settings,
@@ -179,6 +179,10 @@ impl Db {
 }
 
 impl DbSnapshot<'_> {
+    pub(crate) fn sequence_number(&self) -> u64 {
+        self.raw.sequence_number()
+    }
+
     #[track_caller]
     pub(crate) fn read_value(&self, key: &[u8], options: ReadOptions) -> Result<Option<DBPinnableSlice<'_>>> {
         self.calls.make(|| self.raw.get_pinned_opt(key, options))

@@ -11,6 +11,7 @@ mod delete_range;
 mod feeds;
 pub mod fence;
 mod invalid;
+pub mod load;
 mod placement;
 mod put;
 mod remove_expired;
@@ -52,13 +53,16 @@ impl Scope<'_> {
         if self.rules.uses_present_time { self.time.present } else { self.time.clock }
     }
 
-    /// Returns the expiry of a value that gets `ttl_seconds` now, or `None` if that is zero. A sum beyond the largest
-    /// time becomes the largest time.
+    /// Returns the expiry of a value that gets `ttl_seconds` now, or `None` if that is zero.
     fn expiry_after(&self, ttl_seconds: u64) -> Option<Expiry> {
         let kind = if self.rules.uses_present_time { Expiry::ByPresentTime } else { Expiry::ByRegionClock };
-        let end = WallTime(self.now().0.saturating_add(ttl_seconds.saturating_mul(1_000)));
-        (ttl_seconds != 0).then_some(kind(end))
+        end_after(self.now(), ttl_seconds).map(kind)
     }
+}
+
+/// Returns the end of a time to live, or `None` if that is zero. A sum beyond the largest time becomes the largest time.
+fn end_after(now: WallTime, ttl_seconds: u64) -> Option<WallTime> {
+    (ttl_seconds != 0).then(|| WallTime(now.0.saturating_add(ttl_seconds.saturating_mul(1_000))))
 }
 
 /// The behaviour of one kind of command.
@@ -138,6 +142,7 @@ fn with_handler<'a, T>(command: &'a Command, visit: impl FnOnce(&dyn Handler<'a>
             visit(&fence::Raise { range, least_owner: *least_owner, closed: closed.as_deref() })
         }
         Command::Feeds(_) => visit(&feeds::Feeds),
+        Command::Load(load) => visit(&load::Ingest(load)),
         Command::Txn(command) => visit(&txn::Step(command)),
         Command::Placement(txn) => visit(&placement::Transaction(txn)),
         Command::RemoveExpired { range, expired_by } => {

@@ -143,7 +143,7 @@ pub fn needs_timestamp(command: &Command, feeds: &Feeds) -> bool {
         | Command::RemoveExpired { .. }
         | Command::CompareAndSwap(_) => true,
         Command::Txn(_) => deletes_range(command).is_some(),
-        Command::Placement(_) | Command::Fence { .. } | Command::Feeds(_) => false,
+        Command::Placement(_) | Command::Fence { .. } | Command::Feeds(_) | Command::Load(_) => false,
     };
     is_stamped
         && match bounds(command) {

@@ -4,15 +4,16 @@ use bytes::{Bytes, BytesMut};
 
 use crate::{
     Error, Result,
-    limits::{ANSWER_BYTES_MAX, PAIR_OVERHEAD_BYTES},
+    limits::{ANSWER_BYTES_MAX, PAIR_HELD_BYTES, PAIR_OVERHEAD_BYTES},
 };
 
 /// The largest allocation that pairs share.
 const CHUNK_BYTES_MAX: usize = 64 << 10;
 
-/// The memory that an answer may still take.
+/// The size that an answer may still take.
 pub(crate) struct Allowance {
     left_bytes: usize,
+    pair_count: usize,
 }
 
 /// Pairs copied out of a scan. They lie one after the other in chunks, so that a long scan makes few allocations. A single buffer
@@ -26,11 +27,16 @@ pub(super) struct PairBuffer {
 
 impl Allowance {
     pub(crate) fn new() -> Allowance {
-        Allowance { left_bytes: ANSWER_BYTES_MAX }
+        Allowance { left_bytes: ANSWER_BYTES_MAX, pair_count: 0 }
+    }
+
+    /// Returns the memory that the pairs so far need until the answer is encoded.
+    pub(crate) fn held_bytes(&self) -> usize {
+        self.taken_bytes() + self.pair_count * PAIR_HELD_BYTES
     }
 
     /// Returns the bytes that the pairs so far take in an answer.
-    pub(crate) fn taken_bytes(&self) -> usize {
+    fn taken_bytes(&self) -> usize {
         ANSWER_BYTES_MAX - self.left_bytes
     }
 
@@ -43,7 +49,7 @@ impl Allowance {
     pub(crate) fn take_bytes(&mut self, bytes: usize) -> Result<()> {
         match self.left_bytes.checked_sub(bytes + PAIR_OVERHEAD_BYTES) {
             Some(left_bytes) => {
-                self.left_bytes = left_bytes;
+                (self.left_bytes, self.pair_count) = (left_bytes, self.pair_count + 1);
                 Ok(())
             }
             None => Err(Error::AnswerTooLarge { bytes_max: ANSWER_BYTES_MAX }),
@@ -69,7 +75,7 @@ impl PairBuffer {
             if bytes.len() > CHUNK_BYTES_MAX / 8 {
                 return Bytes::copy_from_slice(bytes);
             }
-            self.rest = BytesMut::with_capacity(self.taken_bytes().min(CHUNK_BYTES_MAX));
+            self.rest = BytesMut::with_capacity(self.allowance.taken_bytes().min(CHUNK_BYTES_MAX));
         }
         self.rest.extend_from_slice(bytes);
         self.rest.split().freeze()
@@ -81,12 +87,11 @@ impl PairBuffer {
 
     /// Returns the bytes of keys and values.
     pub(super) fn size_bytes(&self) -> usize {
-        self.taken_bytes() - self.len() * PAIR_OVERHEAD_BYTES
+        self.allowance.taken_bytes() - self.len() * PAIR_OVERHEAD_BYTES
     }
 
-    /// Returns the bytes that the pairs take in an answer.
-    pub(super) fn taken_bytes(&self) -> usize {
-        self.allowance.taken_bytes()
+    pub(super) fn held_bytes(&self) -> usize {
+        self.allowance.held_bytes()
     }
 
     pub(super) fn into_pairs(self) -> Vec<(Bytes, Bytes)> {

@@ -85,6 +85,15 @@ impl Reading {
         }))
     }
 
+    /// Lets key-only scans pass over large values, if `has_no_expired` vouches for the region in the snapshot.
+    #[must_use]
+    pub fn sparing_values(mut self, has_no_expired: impl FnOnce() -> bool) -> Reading {
+        if let Work::Scans(work) = &mut self.0 {
+            work.spare_values(has_no_expired);
+        }
+        self
+    }
+
     /// Returns whether one slice answers the query, whatever its budget.
     #[must_use]
     pub fn is_short(&self) -> bool {

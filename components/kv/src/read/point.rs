@@ -34,7 +34,7 @@ impl BatchGet {
     }
 
     pub(super) fn gathered_bytes(&self) -> usize {
-        self.allowance.taken_bytes()
+        self.allowance.held_bytes()
     }
 
     pub(super) fn advance(

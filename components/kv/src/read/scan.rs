@@ -2,11 +2,12 @@
 
 use std::{collections::VecDeque, ops::ControlFlow};
 
-use engine::KvSnapshot;
+use bytes::Bytes;
+use engine::{KvSnapshot, Visit};
 use types::{Answer, Scan};
 
 use super::{Budget, Progress, ReadScope, answer_size::PairBuffer, check_count, live, passed::Passed};
-use crate::{Result, limits::QUERY_PAIRS_MAX};
+use crate::{Result, limits::QUERY_PAIRS_MAX, value};
 
 /// The pairs of several scans, one scan after the other.
 pub(super) struct Scans {
@@ -14,6 +15,32 @@ pub(super) struct Scans {
     scans: VecDeque<Scan>,
     buffer: PairBuffer,
     pub(super) expired: Passed,
+    /// True unless the caller knows that no value has expired. Only its value tells that of a key.
+    may_meet_expired: bool,
+}
+
+/// A snapshot whose scans show each value as an empty one without an expiry.
+struct WithoutValues<'a>(&'a dyn KvSnapshot);
+
+impl KvSnapshot for WithoutValues<'_> {
+    fn get(&self, key: &[u8]) -> engine::Result<Option<Bytes>> {
+        self.0.get(key)
+    }
+
+    fn scan(
+        &self,
+        start_key: &[u8],
+        end_key: &[u8],
+        is_reverse: bool,
+        visit: Visit<'_>,
+    ) -> engine::Result<()> {
+        let empty = value::header(None);
+        self.0.scan_keys(start_key, end_key, is_reverse, &mut |key, _| visit(key, empty.as_slice()))
+    }
+
+    fn without_waiting(&self) -> Box<dyn KvSnapshot + '_> {
+        self.0.without_waiting()
+    }
 }
 
 impl Scans {
@@ -21,11 +48,20 @@ impl Scans {
         for scan in &scans {
             check_count("pairs", limit_of(scan), QUERY_PAIRS_MAX)?;
         }
-        Ok(Scans { scans: scans.into(), buffer: PairBuffer::new(), expired: Passed::default() })
+        Ok(Scans {
+            scans: scans.into(),
+            buffer: PairBuffer::new(),
+            expired: Passed::default(),
+            may_meet_expired: true,
+        })
+    }
+
+    pub(super) fn spare_values(&mut self, has_no_expired: impl FnOnce() -> bool) {
+        self.may_meet_expired = !(self.scans.iter().any(|scan| scan.is_key_only) && has_no_expired());
     }
 
     pub(super) fn gathered_bytes(&self) -> usize {
-        self.buffer.taken_bytes()
+        self.buffer.held_bytes()
     }
 
     pub(super) fn progress(&self) -> Option<Progress> {
@@ -42,6 +78,8 @@ impl Scans {
             if budget.is_spent() {
                 return Ok(None);
             }
+            let keys = WithoutValues(snapshot);
+            let snapshot = if scan.is_key_only && !self.may_meet_expired { &keys } else { snapshot };
             if advance_one(scan, scope, snapshot, budget, &mut self.buffer, &mut self.expired)? {
                 self.scans.pop_front();
             }

@@ -379,6 +379,7 @@ fn effect_of(command: &Command) -> Outcome {
         | Command::DeleteRange { .. }
         | Command::Fence { .. }
         | Command::Feeds(_)
+        | Command::Load(_)
         | Command::RemoveExpired { .. } => Outcome::Done,
     }
 }

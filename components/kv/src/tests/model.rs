@@ -134,7 +134,11 @@ impl Model {
                     Outcome::Done
                 })
             }
-            Command::Placement(_) | Command::Fence { .. } | Command::Feeds(_) | Command::Txn(_) => {
+            Command::Placement(_)
+            | Command::Fence { .. }
+            | Command::Feeds(_)
+            | Command::Load(_)
+            | Command::Txn(_) => {
                 unreachable!("not generated")
             }
         }

@@ -9,6 +9,7 @@ pub mod codec;
 mod collect;
 mod finish;
 mod known;
+pub mod load;
 mod lock_keys;
 mod prewrite;
 mod read;

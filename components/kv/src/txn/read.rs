@@ -90,7 +90,7 @@ impl TxnReading {
     }
 
     pub(crate) fn gathered_bytes(&self) -> usize {
-        self.allowance.taken_bytes()
+        self.allowance.held_bytes()
     }
 
     pub(crate) fn progress(&self) -> Option<Progress> {

@@ -22,6 +22,7 @@ use types::{
 use super::{
     effects::Effects,
     journal::Journal,
+    load,
     operations::{AppliedOperations, successors},
     sessions::OpenSessions,
     size::Sizing,
@@ -138,7 +139,7 @@ impl Applier {
         self.state.position
     }
 
-    /// Applies committed entries. It stops when the round is full, and behind the command of a digest. Then it returns that
+    /// Applies committed entries. It stops when the round is full, before a load, and behind the command of a digest. Then it returns that
     /// command and the other entries.
     ///
     /// Commands that nobody waits for form a run, which writes the rows of its sessions once. An entry that fails leaves
@@ -168,8 +169,12 @@ impl Applier {
                 self.state = state;
                 round.truncate(written);
             })?;
-            let goes_on = reached.is_none() && digest.is_none() && !effects.is_full(round);
-            let next_kind = entries.as_slice().first().map(|next| next.kind);
+            let next = entries.as_slice().first();
+            let goes_on = reached.is_none()
+                && digest.is_none()
+                && !effects.is_full(round)
+                && !load::needs_own_round(next);
+            let next_kind = next.map(|next| next.kind);
             if !(goes_on && is_silent && self.journal.is_none() && next_kind == Some(EntryKind::Command)) {
                 self.sessions.iter_mut().for_each(|sessions| sessions.write(round));
                 (state, written) = (self.state, round.batch().len());
@@ -264,6 +269,7 @@ impl Applier {
         let token = Token::new(&self.region, self.state.position);
         round.begin_entry(self.known.take());
         let (region, mut capture) = (Arc::clone(&self.region), self.begin_capture(round));
+        let request_count = command.requests.len();
         for request in command.requests {
             let fence = self.closing_fence.clone();
             let scope = Scope {
@@ -278,6 +284,8 @@ impl Applier {
             let result = if capture.as_ref().is_some_and(|it| it.lacks_timestamp(&request.command, &scope)) {
                 // Every client repeats its request after this error.
                 Err(Error::StaleTerm)
+            } else if self.is_overtaken(&request.command, request_count) {
+                Err(load::overtaken())
             } else {
                 self.apply_request(&request, &scope, engine, round, effects)?
             };
@@ -323,6 +331,11 @@ impl Applier {
         }
         if let (Command::Feeds(feeds), Ok(_)) = (&request.command, &result) {
             self.set_feeds(feeds, engine, round, effects)?;
+        }
+        if let Command::Load(load) = &request.command
+            && round.take_load()
+        {
+            self.ingest(load, engine, effects)?;
         }
         if matches!(request.command, Command::Fence { .. }) {
             self.load_fence(|key| round.get(engine, key))?;

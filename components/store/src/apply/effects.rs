@@ -3,10 +3,14 @@
 //! The result of a command is known before its batch is written, but a client that got it then could miss its own write. So
 //! answers, waiting reads and notices gather here, and leave after the write.
 
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeSet, VecDeque},
+    sync::Arc,
+    time::Duration,
+};
 
 use types::{
-    Command, LogPosition, Outcome, Region, RegionId, Request, Token,
+    Command, Index, LogPosition, Outcome, Region, RegionId, Request, Token,
     feed::Position,
     txn::{KeyError, Timestamp, TxnCommand, TxnOutcome},
 };
@@ -46,6 +50,8 @@ pub(crate) struct Effects {
     /// Region commands that were reached.
     pub(crate) reached: Vec<(RegionId, LogPosition, ReachedCommand)>,
     pub(super) sessions: SessionWatch,
+    /// The last loads that took effect, the newest first.
+    pub(super) loads: VecDeque<(RegionId, Index)>,
     /// The entries of clients that this store has proposed, each with the number of its writes.
     pub(super) timed: Vec<(StageTimes, usize)>,
     pub(super) load: Tally,

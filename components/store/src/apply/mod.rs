@@ -10,6 +10,7 @@ mod effects;
 mod expiry;
 mod fence;
 mod journal;
+pub(crate) mod load;
 mod lock_waits;
 mod operations;
 mod sessions;
@@ -197,6 +198,9 @@ impl ApplyWorker {
 
     fn apply(&mut self, mut committed: CommittedEntries) {
         let region_id = committed.region_id;
+        if load::needs_own_round(committed.entries.first()) {
+            self.commit();
+        }
         loop {
             let Some(applier) = self.regions.get_mut(&region_id) else {
                 let error = ApplyError::Corrupt("the region has no data".to_owned());

@@ -7,8 +7,8 @@ use bytes::Bytes;
 use engine::{DiskAction, KvBatch};
 use kv::keys;
 pub(crate) use proto::convert::{
-    Error as Malformed, check_command, decode_command, decode_region_command, encode_command,
-    encode_region_command,
+    Error as Malformed, begins_with_load, check_command, decode_command, decode_region_command,
+    encode_command, encode_region_command,
 };
 use proto::{Message, disk};
 use types::{

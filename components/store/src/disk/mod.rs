@@ -2,6 +2,7 @@
 
 pub mod bootstrap;
 pub(crate) mod codec;
+pub(crate) mod load_file;
 pub(crate) mod loss;
 pub(crate) mod reclaim;
 pub(crate) mod space;

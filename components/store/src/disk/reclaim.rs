@@ -14,6 +14,15 @@ pub(crate) struct Reclaiming {
     pub(crate) compactions_left: AtomicU64,
     /// Upkeep reads the engines, so that no caller waits for a disk that hangs.
     pub(crate) state: Mutex<DiskState>,
+    pub(crate) snapshot_lack: Mutex<Option<SnapshotLack>>,
+}
+
+/// A region whose snapshot the store refuses for its size.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct SnapshotLack {
+    pub region_id: types::RegionId,
+    pub needed_bytes: u64,
+    pub room_bytes: u64,
 }
 
 /// The state of a store's engines, at most half a second ago.
@@ -38,4 +47,6 @@ pub struct DiskUse {
     pub regions_failed: u64,
     /// True until [`crate::Store::compact_data`] has ended.
     pub is_compacting: bool,
+    /// The largest snapshot for which there is no room.
+    pub snapshot_lack: Option<SnapshotLack>,
 }

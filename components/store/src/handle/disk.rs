@@ -44,6 +44,7 @@ impl Store {
             regions_left,
             regions_failed: progress.regions_failed.load(SeqCst),
             is_compacting: is_asked || state.kv.is_reclaiming,
+            snapshot_lack: *progress.snapshot_lack.lock(),
         }
     }
 }

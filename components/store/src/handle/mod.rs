@@ -28,6 +28,7 @@ use crate::{
     error::Error,
     health::state::{fitness::LeaderPreference, own::StoreCondition},
     ledger::{Account, Ledger},
+    limits::LOAD_BYTES_MIN,
     load::LoadMeter,
     mail::{
         CollectorMail, DestroyStage, LivenessMail, OperationMail, RaftMail, SizeMail, SnapshotMail,
@@ -82,6 +83,12 @@ impl Store {
         let mut admitted = Vec::with_capacity(proposals.len());
         admitted
             .extend(proposals.into_iter().filter_map(|proposal| proposal.admit(arrived, &self.inner.ledger)));
+        if admitted.iter().any(|it| it.proposal.context.is_load) {
+            let bytes_min = self.inner.ledger.slice_bytes(LOAD_BYTES_MIN);
+            let loads =
+                admitted.extract_if(.., |it| it.proposal.context.is_load && it.size_bytes >= bytes_min);
+            router.snapshot.send_all(loads.map(|it| SnapshotMail::Load(Box::new(it))));
+        }
         for (at, group) in
             Router::by_worker(router.raft.len(), admitted, |admitted| admitted.proposal.context.region_id)
         {

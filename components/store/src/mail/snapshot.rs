@@ -8,6 +8,7 @@ use types::{Index, PeerId, PeerIdentity, RegionId, RegionSize, StoreId, Term};
 use crate::{
     ledger::Reservation,
     message::{SnapshotAck, SnapshotChunk, SnapshotHeader},
+    request::Admitted,
 };
 
 /// The events that take a snapshot on, in their order.
@@ -36,6 +37,10 @@ pub(crate) enum SnapshotMail {
     Ack(StoreId, SnapshotAck),
     /// A received snapshot was put in place, or refused by its peer: its staged files are not needed any more.
     Finished { files: Vec<String> },
+    /// A client's batch put that may travel as a file.
+    Load(Box<Admitted>),
+    /// The proposal for a region's load has its answer. A batch comes back if its file has come too late.
+    Loaded(RegionId, Option<Box<Admitted>>),
     /// The disk has become full (`true`), or has room again.
     DiskFull(bool),
 }

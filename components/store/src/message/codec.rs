@@ -28,6 +28,7 @@ proto::messages! {
     SnapshotChunk => wire::SnapshotChunk { id as snapshot_id, number, pairs, checksum, is_last }
     SnapshotHeader => wire::SnapshotHeader {
         id as snapshot_id, from, to, term, region, position, configuration, region_clock as region_clock_millis, last_split,
+        size_bytes as total_bytes_estimate, load_id,
     }
     StoreHeartbeat => wire::Beat {
         incarnation, number, heard_number, heard_incarnation, wall as wall_millis, clock_error_ms as clock_error_millis,

@@ -33,6 +33,16 @@ pub struct SnapshotHeader {
     pub region_clock: WallTime,
     /// The result of the region's last split, if it was split before `position`.
     pub last_split: Option<SplitTrace>,
+    /// The sender's estimate of the keys and values; zero if it does not tell.
+    pub size_bytes: u64,
+    /// Unless it is zero, the chunks are no snapshot, but the file of this [load](types::Load) for the entry behind `position`.
+    pub load_id: u64,
+}
+
+impl SnapshotHeader {
+    pub(crate) fn is_load(&self) -> bool {
+        self.load_id != 0
+    }
 }
 
 /// A part of a snapshot's data.

@@ -197,6 +197,7 @@ impl Peer {
     /// Notes that `max_ts` covers a timestamp that was asked for in this tenure.
     pub(crate) fn on_max_ts_raised(&mut self, tenure: Tenure) {
         self.max_ts_raised_in = tenure.number();
+        self.view.update(|view| view.max_ts_raised_in = tenure.number());
     }
 
     /// Returns the reset that the next entry carries.

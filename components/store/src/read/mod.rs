@@ -30,6 +30,7 @@ mod corruption;
 mod dead_rows;
 mod follower;
 mod long;
+mod misses;
 mod replica;
 mod unconfirmed;
 
@@ -43,12 +44,15 @@ use kv::{
 };
 use metrics::{Counter, counter};
 use telemetry::names;
-use types::{Answer, Feature, Index, Instant, LogPosition, Region, RegionId, Token, txn::TxnAnswer};
+use types::{
+    Answer, Feature, Index, Instant, LogPosition, Region, RegionId, Token, WallTime, txn::TxnAnswer,
+};
 
 pub(crate) use self::long::DiskReader;
 use self::{
     dead_rows::report_dead_rows,
     follower::{Barriers, Target, find_follower_route},
+    misses::Misses,
     replica::find_own_route,
     unconfirmed::Unconfirmed,
 };
@@ -111,6 +115,7 @@ pub(crate) struct ReadWorker {
     ready: Vec<Ready>,
     /// Reads of the round that go to disk readers.
     long: Vec<LongRead>,
+    misses: Misses,
     counters: Counters,
     load: Tally,
 }
@@ -219,6 +224,7 @@ impl ReadWorker {
             barriers: Barriers::new(shared.run(), transport),
             ready: Vec::new(),
             long,
+            misses: Misses::default(),
             counters,
             load: Tally::default(),
         }
@@ -245,6 +251,7 @@ impl ReadWorker {
         // The proof is checked after the snapshot, with a clock read of that moment.
         let now = self.parts.clock.now();
         let mut slice_bytes = READ_SLICE_BYTES;
+        self.misses.begin_round(&self.parts.router.disk_readers);
         let mut batch = std::mem::take(&mut self.ready);
         for ready in batch.drain(..) {
             let (proven, applied, commit_index) = ready.view.read(|state| {
@@ -291,12 +298,20 @@ impl ReadWorker {
         let (time, timeout) = (ready.time, ready.read.request.context.timeout);
         let scope = ReadScope { region_id: region.id, range: &region.range, time };
         let mut budget = Budget::new(SHORT_READ_BYTES.min(*slice_bytes));
-        let begun = Reading::new(query.clone()).and_then(|mut reading| {
-            let advanced = reading.advance(&scope, &*round.without_waiting, &mut budget);
-            if matches!(advanced, Err(kv::Error::Engine(engine::Error::WouldWait))) {
+        let new =
+            |query| Reading::new(query).map(|it| it.sparing_values(|| round.has_no_expired(region.id, time)));
+        let begun = new(query.clone()).and_then(|mut reading| {
+            let is_short = reading.is_short();
+            let advanced = match is_short && self.misses.expects_one() {
+                true => Err(engine::Error::WouldWait.into()),
+                false => reading.advance(&scope, &*round.without_waiting, &mut budget),
+            };
+            let is_miss = matches!(advanced, Err(kv::Error::Engine(engine::Error::WouldWait)));
+            self.misses.note(is_miss && is_short);
+            if is_miss {
                 self.counters.misses.increment(1);
                 self.parts.router.disk_readers.missed_count.fetch_add(1, Ordering::Relaxed);
-                return Ok((Reading::new(query)?, None));
+                return Ok((new(query)?, None));
             }
             self.counters.hits.increment(1);
             Ok((reading, advanced?))
@@ -582,6 +597,14 @@ struct RoundSnapshot<'a> {
 impl<'a> RoundSnapshot<'a> {
     fn new(snapshot: &'a Arc<dyn KvSnapshot>) -> RoundSnapshot<'a> {
         RoundSnapshot { snapshot, without_waiting: snapshot.without_waiting(), last: None }
+    }
+
+    /// Returns whether a region has no value that may have expired. Its estimate is in the same batch as its data.
+    fn has_no_expired(&self, region_id: RegionId, time: RegionTime) -> bool {
+        // The estimate is rounded up to a second.
+        let time = WallTime(time.clock.max(time.present).0.saturating_add(1_000));
+        let state = ApplyState::read(region_id, |key| self.snapshot.get(key));
+        state.is_ok_and(|state| state.is_some_and(|state| !state.size.expiring.may_begin_by(time)))
     }
 
     /// Returns the state of a region that the snapshot shows. The indexes are those of the region's view after the

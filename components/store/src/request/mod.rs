@@ -36,6 +36,8 @@ pub struct RequestContext {
     pub is_light: bool,
     /// True if the client asks for less after a read that was too large or too slow. For others the region is split.
     pub can_page: bool,
+    /// True if a batch put is a part of a bulk load, and may travel as a file.
+    pub is_load: bool,
 }
 
 /// Answers one request, exactly once: by [`Responder::reply`], or by being dropped, which answers "undetermined".

@@ -65,8 +65,10 @@ pub(crate) struct ViewState {
     pub(crate) size: RegionSize,
     /// No read is served under the lease until this index is applied: an entry up to it changes range, epoch or peers.
     pub(crate) lease_blocked_to: Index,
-    /// The data is between two states until this index is applied: a snapshot is being put in place.
+    /// The data is between two states until this index is applied: a snapshot, a split or a load is being put in place.
     pub(crate) installing_to: Index,
+    /// A copy of the peer's: the number of the tenure in which it may choose commit timestamps.
+    pub(crate) max_ts_raised_in: u64,
     /// True if the region was read without a read index since its peer looked last. Such reads do not reach the raft worker,
     /// and have to keep the region awake.
     pub(crate) was_read: bool,
@@ -108,6 +110,8 @@ pub struct RegionStatus {
     pub lease_until: Option<Instant>,
     pub is_asleep: bool,
     pub is_quarantined: bool,
+    /// True while the data may be ahead of `applied`.
+    pub is_installing: bool,
 }
 
 impl ViewState {
@@ -130,6 +134,7 @@ impl ViewState {
             size: RegionSize::default(),
             lease_blocked_to: Index::default(),
             installing_to: Index::default(),
+            max_ts_raised_in: 0,
             was_read: false,
             has_replica_readers: false,
             is_asleep: false,
@@ -253,6 +258,7 @@ impl RegionView {
             lease_until: state.last_lease(support).map(|lease| lease.until),
             is_asleep: state.is_asleep,
             is_quarantined: state.is_quarantined,
+            is_installing: state.is_installing(),
         })
     }
 }

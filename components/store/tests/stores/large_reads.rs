@@ -124,6 +124,21 @@ fn an_answer_that_no_split_would_help_is_refused_for_good() {
 }
 
 #[test]
+fn an_answer_of_tiny_pairs_is_refused_by_the_memory_that_it_holds() {
+    let mut cluster = Cluster::with_large_regions(1);
+    for number in 0..100 {
+        cluster.put(FIRST, &format!("{number:02}"), "").expect("it is written");
+    }
+    let all = Scan { range: KeyRange::ALL, limit: 100, is_key_only: true, is_reverse: false };
+    let mut ask =
+        |range_count| count(cluster.read(FIRST, Query::BatchScan { scans: vec![all.clone(); range_count] }));
+    assert_eq!(ask(100), Ok(10_000));
+    // On the wire these pairs would have less than 2 MiB.
+    let refused = ask(1_000);
+    assert!(matches!(&refused, Err(Error::Invalid(text)) if text.contains("fewer")), "{refused:?}");
+}
+
+#[test]
 fn no_region_is_split_for_a_client_that_asks_for_less() {
     let mut cluster = filled();
     let pending = Pending::default();

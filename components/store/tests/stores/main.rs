@@ -15,6 +15,7 @@ mod large_reads;
 mod leases;
 mod ledger;
 mod load;
+mod loads;
 mod logs;
 mod memory;
 mod merge_hazards;

@@ -24,7 +24,7 @@ fn client_id(born: u64) -> u64 {
     born << 18
 }
 
-fn stamp(sequence: u64) -> SessionStamp {
+pub(crate) fn stamp(sequence: u64) -> SessionStamp {
     SessionStamp { client_id: client_id(1), sequence, low_water_mark: 1, is_part: false }
 }
 

@@ -48,6 +48,8 @@ pub(crate) fn header_of(cluster: &Cluster, from: StoreId, to: PeerIdentity) -> S
         region_clock: WallTime(0),
         region: (*region).clone(),
         last_split: None,
+        size_bytes: 0,
+        load_id: 0,
     }
 }
 
@@ -711,6 +713,48 @@ fn a_receiver_without_space_refuses_before_anything_is_read() {
     cluster.advance(Duration::from_secs(5));
     assert_eq!(cluster.stored(THIRD, "key-299").as_deref(), Some(value.as_bytes()));
     assert_eq!(cluster.stored(THIRD, "key-000").as_deref(), Some(b"later".as_slice()));
+}
+
+#[test]
+fn a_snapshot_that_cannot_fit_is_refused_by_its_size_and_tried_only_seldom() {
+    let value = "v".repeat(2_048);
+    let mut cluster = without_the_third_for_long(&value);
+    cluster.is_forgetful = true;
+    let reserve_bytes = store::Config::default().reserve_bytes;
+    cluster
+        .set_free_bytes(THIRD, reserve_bytes + cluster.store(THIRD).disk_use().state.working_bytes + 300_000);
+    let offers = listen(&mut cluster, |_, _| false);
+    cluster.heal(THIRD);
+    cluster.pass(Duration::from_secs(50));
+    assert_eq!(offers.borrow().chunk_count.get(&FIRST), None);
+    let lack = cluster.store(THIRD).disk_use().snapshot_lack.expect("the store says what it lacks");
+    // The working space follows the memtables.
+    assert!(lack.needed_bytes > 600_000 && lack.room_bytes.abs_diff(300_000) < 10_000, "{lack:?}");
+    // The free bytes of this disk do not fall, as if the values compressed well.
+    cluster.pass(Duration::from_secs(20));
+    assert_eq!(cluster.stored(THIRD, "key-299").as_deref(), Some(value.as_bytes()));
+    assert_eq!(cluster.store(THIRD).disk_use().snapshot_lack, None);
+}
+
+#[test]
+fn a_spool_gives_way_before_the_disk_is_full() {
+    let mut cluster = without_the_third_for_long(&"v".repeat(2_048));
+    cluster.is_forgetful = true;
+    let allowed = Rc::new(Cell::new(0));
+    let limit = Rc::clone(&allowed);
+    cluster.lose(move |_, _, message| {
+        matches!(message, StoreMessage::Snapshot(SnapshotMessage::Chunk(chunk)) if chunk.number > limit.get())
+    });
+    cluster.heal(THIRD);
+    for number in 1..=5 {
+        allowed.set(number);
+        cluster.pass(Duration::from_secs(6));
+    }
+    assert_eq!(cluster.disk(FIRST).0.snapshot_count(), 0, "the spool has the rows");
+    let working_bytes = cluster.store(FIRST).disk_use().state.working_bytes;
+    cluster.set_free_bytes(FIRST, store::Config::default().reserve_bytes + working_bytes);
+    cluster.pass(Duration::from_secs(3));
+    assert_eq!(cluster.disk(FIRST).0.snapshot_count(), 1, "the next attempt reads the engine");
 }
 
 /// A store sends at most 256 MiB of snapshots a second, plus a burst of a twentieth of that.

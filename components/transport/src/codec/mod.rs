@@ -206,6 +206,8 @@ mod tests {
             }),
             region,
             region_clock: WallTime(77),
+            size_bytes: 78,
+            load_id: 79,
         }
     }
 

@@ -75,7 +75,10 @@ impl backup_server::Backup for Backup {
         let read = BackupRead::try_from(request.into_inner())
             .map_err(|error| Status::invalid_argument(error.to_string()))?;
         let store = self.0.started()?.store.clone();
-        sleep(store.backup_rest()).await;
+        // A timer takes up to a millisecond, even for no time.
+        if let Some(rest) = Some(store.backup_rest()).filter(|rest| !rest.is_zero()) {
+            sleep(rest).await;
+        }
         let page = blocking(move || store.read_backup(&read)).await?;
         Ok(Response::new(page.map_err(|error| Status::failed_precondition(error.to_string()))?.into()))
     }

@@ -206,6 +206,7 @@ impl Gate {
             wants_token: context.token.is_some(),
             is_light: self.is_light,
             can_page: self.client == ClientKind::Sheaf,
+            is_load: context.is_load,
         }
     }
 }

@@ -92,6 +92,8 @@ pub struct Request {
     is_write: bool,
     has_session: bool,
     may_repeat: bool,
+    /// True if a batch put is cut into the large calls of a bulk load.
+    pub(crate) is_load: bool,
     parts: Vec<Part>,
     to_route: VecDeque<PartId>,
     calling_count: usize,
@@ -174,6 +176,7 @@ impl Request {
             is_write: work.is_write(),
             has_session: work.is_write() && policy.has_sessions && !is_txn,
             may_repeat: is_txn || !work.is_write() || (policy.retry_idempotent && work.is_idempotent()),
+            is_load: false,
             parts: Vec::with_capacity(1),
             to_route: VecDeque::with_capacity(1),
             calling_count: 0,
@@ -344,7 +347,7 @@ impl Request {
             actions.push(Action::LookUp { part: id, position, newer_than: cache.last_generation() });
             return;
         };
-        let rest = part.work.cut(&route.region.range, part.pairs_max);
+        let rest = part.work.cut(&route.region.range, part.pairs_max, self.is_load);
         if let Some(stamp) = &mut part.stamp {
             stamp.is_part |= rest.is_some() && part.is_unknown;
         }

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use types::{
     KeyRange, memcomparable,
+    size::PAIR_OVERHEAD_BYTES,
     txn::{
         CheckSecondaries, Commit, LockKeys, LockScan, Mutation, Prewrite, Resolve, Rollback, Targets,
         TxnCommand, TxnQuery, TxnScan, Unlock,
@@ -14,7 +15,7 @@ use crate::{
         Position, Work,
         work::{batch_prefix, cut_keys, cut_off, cut_range},
     },
-    limits::{BATCH_BYTES_MAX, BATCH_KEYS_MAX},
+    limits::{BATCH_BYTES_MAX, BATCH_KEYS_MAX, LOAD_BYTES_MAX, LOAD_KEYS_MAX},
 };
 
 /// A step of a transaction. A scan has one range, and goes only to its first region.
@@ -64,6 +65,20 @@ impl TxnWork {
                 TxnQuery::Locks(LockScan { ranges, .. }) => of_range(ranges.first()?, false),
             },
         }
+    }
+
+    /// Returns whether this is a commit in one phase that one call of a bulk load can take to the region with these keys.
+    pub(in crate::core) fn is_one_load(&self, region: &KeyRange) -> bool {
+        let TxnWork::Write(command) = self else { return false };
+        let TxnCommand::Prewrite(Prewrite { is_one_phase: true, mutations, .. }) = &**command else {
+            return false;
+        };
+        // A store that falls back to two phases repeats the primary in each lock.
+        let size_bytes =
+            mutations.iter().map(|it| it.key.len() + it.value.len() + PAIR_OVERHEAD_BYTES).sum::<usize>();
+        mutations.last().is_some_and(|last| region.contains_key(&last.key))
+            && size_bytes <= LOAD_BYTES_MAX + LOAD_KEYS_MAX * PAIR_OVERHEAD_BYTES
+            && mutations.len() * command.lock_overhead_bytes() <= 8 * LOAD_BYTES_MAX
     }
 
     /// Keeps the part for one call to the region with these keys, and returns the rest.

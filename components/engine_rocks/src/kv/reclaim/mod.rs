@@ -21,6 +21,7 @@ mod choice;
 mod dead;
 mod pieces;
 mod sample;
+mod small;
 mod steps;
 mod tables;
 
@@ -192,6 +193,8 @@ impl Work {
                 effort = own;
             } else if effort == Effort::Urgent {
                 self.collect_in_steps(effort);
+            } else {
+                self.merge_small_tables(effort);
             }
             self.state.lock().running = None;
         }

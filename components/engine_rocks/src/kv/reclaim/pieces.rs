@@ -8,7 +8,7 @@
 use super::tables::Table;
 use crate::kv::spans::Span;
 
-const LAST_LEVEL: i32 = 6;
+pub(super) const LAST_LEVEL: i32 = 6;
 
 /// The keys of one table of the last level, with those between it and the table before.
 #[derive(Debug, Default)]
@@ -85,6 +85,7 @@ mod tests {
     fn hidden_bytes_count_for_the_pieces_below_their_table() {
         let tables = [(4, "h", "h"), (5, "d", "x"), (6, "b", "c"), (6, "e", "f"), (6, "h", "i")].map(
             |(level, first, last)| Table {
+                number: 0,
                 level,
                 size_bytes: 1_000,
                 first_key: first.into(),

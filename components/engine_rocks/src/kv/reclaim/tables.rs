@@ -7,6 +7,8 @@ use rocksdb::LiveFile;
 use crate::rocks::Db;
 
 pub(super) struct Table {
+    /// A later table has a higher one.
+    pub(super) number: u64,
     pub(super) level: i32,
     pub(super) size_bytes: u64,
     pub(super) first_key: Vec<u8>,
@@ -22,6 +24,7 @@ pub(super) fn list(db: &Db) -> Option<Vec<Table>> {
     let table = |file: LiveFile| {
         let number = file.name.trim_matches(|letter: char| !letter.is_ascii_digit()).parse().ok()?;
         Some(Table {
+            number,
             level: file.level,
             size_bytes: file.size as u64,
             first_key: file.start_key.unwrap_or_default(),

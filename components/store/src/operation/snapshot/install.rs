@@ -6,7 +6,7 @@ use engine::{EndedPeer, KvBatch, KvEngine, LifecycleChange, LifecycleRecord};
 
 use crate::{
     apply::ApplyWorker,
-    disk::codec::ApplyState,
+    disk::{codec::ApplyState, load_file::LoadFile},
     error::OpenError,
     mail::{SnapshotInstall, UpkeepMail},
     operation::{
@@ -129,7 +129,10 @@ pub(crate) fn delete_stray_files(kv: &dyn KvEngine, records: &[LifecycleRecord])
         .map(String::as_str)
         .collect();
     for file in kv.stage_list()? {
-        if !needed.contains(file.name.as_str()) && !is_trash(&file.name) {
+        if !needed.contains(file.name.as_str())
+            && !is_trash(&file.name)
+            && LoadFile::parse(&file.name).is_none()
+        {
             kv.stage_delete(&file.name)?;
         }
     }

@@ -14,12 +14,17 @@
 //!   Chunk last ───────────────────▶ stage, sync, offer to the peer
 //!   ◀──────────────────── Ack(Done)
 //! ```
+//!
+//! The files of a [`load`] travel in the same way.
 
 mod accept;
 mod install;
+mod load;
+mod load_files;
 mod places;
 mod queue;
 mod receive;
+mod room;
 mod send;
 mod source;
 
@@ -40,22 +45,25 @@ pub(super) use self::{
     },
     install::{check_files, write_effect},
 };
-use self::{queue::Queue, receive::Receiving, send::Sending};
+use self::{
+    load::Loads, load_files::LoadFiles, queue::Queue, receive::Receiving, room::Lacks, send::Sending,
+};
 use super::{Context, Host, Peers};
 use crate::{
     background::Background,
     config::Config,
     directory::RegionDirectory,
-    disk::reclaim::Reclaiming,
+    disk::{load_file::LoadFile, reclaim::Reclaiming, version::ActiveVersion},
     error_handler::ErrorHandler,
     health::state::own::OwnHealth,
-    ledger::Ledger,
+    ledger::{Account, Ledger},
     mail::{SnapshotMail, SnapshotStage},
     message::{Lane, SnapshotMessage, StoreMessage},
     outbox::Outbox,
     ports::Transport,
     router::Router,
     shared::{Shared, parts},
+    txn::Txns,
     view::Views,
 };
 
@@ -70,7 +78,18 @@ parts! {
     directory: RegionDirectory,
     reclaiming: Reclaiming,
     router: Router,
+    txns: Txns,
+    version: ActiveVersion,
     views: Views,
+}
+
+impl Parts {
+    /// Returns the free bytes of the disk beyond those that the store needs to take writes.
+    fn spare_bytes(&self) -> u64 {
+        let needed_bytes =
+            self.config.reserve_bytes.saturating_add(self.reclaiming.state.lock().working_bytes);
+        self.kv.free_bytes().saturating_sub(needed_bytes)
+    }
 }
 
 /// Takes a snapshot from one stage to the next. Each comment names the work of others up to the next arm.
@@ -103,6 +122,9 @@ pub(crate) struct SnapshotWorker {
     receiving: BTreeMap<(StoreId, u64), Receiving>,
     /// The last transfers that other stores have begun: a header that arrives twice must not begin one again.
     begun: VecDeque<(StoreId, u64)>,
+    lacks: Lacks,
+    loads: Loads,
+    load_files: LoadFiles,
     /// True while this store refuses new transfers from others.
     is_disk_full: bool,
     rate: Pacer,
@@ -118,6 +140,7 @@ pub(crate) struct SnapshotWorker {
 impl SnapshotWorker {
     pub(crate) fn new(shared: &Shared, transport: Arc<dyn Transport>) -> SnapshotWorker {
         let next_id = shared.ident.incarnation.0 << 32;
+        let kept = shared.error_handler.or_fatal("list the files of loads", LoadFile::list(&*shared.kv));
         SnapshotWorker {
             parts: Parts::of(shared),
             transport,
@@ -128,6 +151,9 @@ impl SnapshotWorker {
             unreadable: BTreeMap::new(),
             receiving: BTreeMap::new(),
             begun: VecDeque::new(),
+            lacks: Lacks::default(),
+            loads: Loads::default(),
+            load_files: LoadFiles::new(kept.unwrap_or_default()),
             is_disk_full: false,
             rate: Pacer::default(),
             next_slice: Instant::ZERO,
@@ -149,6 +175,8 @@ impl SnapshotWorker {
             }
             SnapshotMail::Ack(from, ack) => self.on_ack(now, from, ack),
             SnapshotMail::Finished { files } => self.delete_files(&files),
+            SnapshotMail::Load(batch) => self.loads.waiting.push_back(*batch),
+            SnapshotMail::Loaded(region_id, overtaken) => self.on_loaded(now, region_id, overtaken),
             SnapshotMail::DiskFull(is_full) => self.is_disk_full = is_full,
         }
     }
@@ -160,7 +188,17 @@ impl SnapshotWorker {
     }
 
     fn send(&mut self, to: StoreId, message: SnapshotMessage) {
-        self.outbox.push(to, Lane::Snapshot, StoreMessage::Snapshot(message));
+        if to != self.store_id {
+            return self.outbox.push(to, Lane::Snapshot, StoreMessage::Snapshot(message));
+        }
+        self.parts.router.snapshot.send(match message {
+            SnapshotMessage::Header(header) => SnapshotMail::Header(to, header),
+            // The sender's reservation covers it.
+            SnapshotMessage::Chunk(chunk) => {
+                SnapshotMail::Chunk(to, chunk, self.parts.ledger.empty(Account::SnapshotsReceived))
+            }
+            SnapshotMessage::Ack(ack) => SnapshotMail::Ack(to, ack),
+        });
     }
 }
 
@@ -173,9 +211,15 @@ impl Worker for SnapshotWorker {
             self.on_mail(now, mail);
         }
         self.expire(now);
-        *self.parts.health.arriving.lock() = self.receiving.values().map(Receiving::progress).collect();
+        let arriving: Vec<_> = self.receiving.values().filter_map(Receiving::progress).collect();
+        let lack = self.lacks.refresh(now, |region_id| arriving.iter().any(|(id, _)| *id == region_id));
+        *self.parts.reclaiming.snapshot_lack.lock() = lack;
+        *self.parts.health.arriving.lock() = arriving;
+        self.sweep_load_files(now);
+        self.yield_spools();
         self.resend(now);
         self.start_queued(now);
+        self.start_loads(now);
         self.pump(now);
         self.spool_overdue(now);
         self.parts
@@ -188,6 +232,13 @@ impl Worker for SnapshotWorker {
     fn deadline(&self) -> Option<Instant> {
         let sending = self.sending.values().map(Sending::deadline);
         let receiving = self.receiving.values().map(Receiving::deadline);
-        sending.chain(receiving).chain(self.resumes_at).chain(self.queue.deadline()).min()
+        let others = [
+            self.resumes_at,
+            self.queue.deadline(),
+            self.lacks.deadline(),
+            self.loads.next_look,
+            self.load_files.deadline(),
+        ];
+        sending.chain(receiving).chain(others.into_iter().flatten()).min()
     }
 }

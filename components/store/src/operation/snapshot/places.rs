@@ -15,11 +15,11 @@ pub(super) struct Transfer {
 }
 
 /// Returns whether a new transfer may begin beside these.
-pub(super) fn has_place(transfers: impl ExactSizeIterator<Item = Transfer> + Clone, is_repair: bool) -> bool {
+pub(super) fn has_place(transfers: impl Iterator<Item = Transfer> + Clone, is_repair: bool) -> bool {
     let holders = transfers.clone().filter(|it| it.holds_place);
     // A repair gets a further place, for the moves of large regions may take minutes.
     let place_count = SNAPSHOTS_MAX + usize::from(is_repair && holders.clone().all(|it| !it.is_repair));
-    holders.count() < place_count && transfers.len() < place_count + SNAPSHOTS_STALLED_MAX
+    holders.count() < place_count && transfers.count() < place_count + SNAPSHOTS_STALLED_MAX
 }
 
 pub(super) fn is_stalled(now: Instant, moved_at: Instant) -> bool {

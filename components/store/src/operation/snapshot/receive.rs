@@ -9,6 +9,7 @@ use types::{Instant, PeerRole, RegionId, RegionSize, StoreId};
 use super::{
     SnapshotWorker,
     install::WITH_PAIRS,
+    load_files::file_of,
     places::{Transfer, has_place, is_stalled},
     queue,
 };
@@ -43,8 +44,9 @@ impl Receiving {
         self.moved_at.max(self.queued_at) + SNAPSHOT_STALL_MAX
     }
 
-    pub(super) fn progress(&self) -> (RegionId, u64) {
-        (self.header.region.id, self.size.size_bytes)
+    /// Returns the region and the bytes so far, unless it is a load.
+    pub(super) fn progress(&self) -> Option<(RegionId, u64)> {
+        (!self.header.is_load()).then_some((self.header.region.id, self.size.size_bytes))
     }
 
     /// Checks that the keys ascend and belong to the region, and returns the size that the rows add to it. Other keys
@@ -54,6 +56,9 @@ impl Receiving {
         let mut size = RegionSize::default();
         for (key, value) in pairs {
             let kind = self.rows.find_kind(key).ok_or("a key is not the region's")?;
+            if self.header.is_load() && kind.size_bytes.is_none() {
+                return Err("a load has only the keys of clients");
+            }
             if key.as_ref() <= last_key {
                 return Err("the keys do not ascend");
             }
@@ -72,6 +77,10 @@ impl Receiving {
         chunk: &SnapshotChunk,
         file_bytes_max: usize,
     ) -> engine::Result<()> {
+        if self.header.is_load() {
+            self.append(kv, &chunk.pairs)?;
+            return if chunk.is_last { kv.stage_sync(self.file()) } else { Ok(()) };
+        }
         // Sessions lie far from the data. A file with both overlaps those of all other regions, and so has to be compacted.
         let is_data =
             |(key, _): &(Bytes, Bytes)| self.rows.find_kind(key).is_some_and(|it| it.size_bytes.is_some());
@@ -115,16 +124,19 @@ impl SnapshotWorker {
         if let Err(reason) = self.admit(now, &header) {
             return self.ack(from, id, SnapshotStatus::Refused(reason));
         }
-        let file = format!("snapshot-{}-{from}-{id}{WITH_PAIRS}", header.region.id);
+        let file = match header.is_load() {
+            true => file_of(&header).name(),
+            false => format!("snapshot-{}-{from}-{id}{WITH_PAIRS}", header.region.id),
+        };
         let created = self.parts.kv.stage_create(&file);
         if let Err(error) = created {
             return self.ack(from, id, SnapshotStatus::Refused(error.to_string()));
         }
-        tracing::info!(region = header.region.id.0, from = from.0, "receive snapshot");
-        if self.begun.len() == SNAPSHOTS_REMEMBERED_MAX {
-            self.begun.pop_front();
+        if !header.is_load() {
+            tracing::info!(region = header.region.id.0, from = from.0, "receive snapshot");
+            self.begun.truncate(SNAPSHOTS_REMEMBERED_MAX - 1);
+            self.begun.push_front((from, id));
         }
-        self.begun.push_back((from, id));
         let receiving = Receiving {
             rows: RegionRows::new(header.region.id, &header.region.range),
             header,
@@ -156,6 +168,9 @@ impl SnapshotWorker {
         if self.parts.kv.stats().is_crowded {
             return Err(queue::COMPACTING.to_owned());
         }
+        if header.is_load() {
+            return self.admit_load(header);
+        }
         if self.parts.directory.reserved_count() >= SNAPSHOTS_WAITING_MAX {
             return Err(queue::NOT_INSTALLED.to_owned());
         }
@@ -178,7 +193,8 @@ impl SnapshotWorker {
             return Err(format!("region {other} has some of these keys here"));
         }
         // A newer transfer for the same peer replaces an older one, which its sender has ended.
-        let same = |receiving: &Receiving| receiving.header.to.id == header.to.id;
+        let same =
+            |receiving: &Receiving| receiving.header.to.id == header.to.id && !receiving.header.is_load();
         let older: Vec<_> =
             self.receiving.iter().filter(|(_, other)| same(other)).map(|(key, _)| *key).collect();
         older.into_iter().for_each(|key| self.cancel(key));
@@ -187,10 +203,16 @@ impl SnapshotWorker {
             is_repair: is_for_voter(&it.header),
             holds_place: !is_stalled(now, it.moved_at),
         };
-        if !has_place(self.receiving.values().map(transfer), is_for_voter(header)) {
+        let others = self.receiving.values().filter(|it| !it.header.is_load());
+        if !has_place(others.clone().map(transfer), is_for_voter(header)) {
             return Err(queue::TOO_MANY.to_owned());
         }
-        Ok(())
+        let coming = others.map(|it| it.header.size_bytes.saturating_sub(it.size.size_bytes));
+        // The trash gives way.
+        let trash_bytes = self.parts.reclaiming.state.lock().trash_bytes;
+        let room_bytes =
+            coming.fold(self.parts.spare_bytes().saturating_add(trash_bytes), u64::saturating_sub);
+        self.lacks.check(now, region_id, header.size_bytes, room_bytes)
     }
 
     pub(super) fn on_chunk(&mut self, now: Instant, from: StoreId, chunk: SnapshotChunk) {
@@ -214,6 +236,11 @@ impl SnapshotWorker {
             Err(reason) => {
                 let region_id = receiving.header.region.id;
                 tracing::warn!(region = region_id.0, from = from.0, reason, "refuse a snapshot");
+                if reason == queue::DISK_FULL
+                    && let Some((_, staged_bytes)) = receiving.progress()
+                {
+                    self.lacks.on_full(now, region_id, receiving.header.size_bytes, staged_bytes);
+                }
                 self.cancel(key);
                 return self.ack(from, chunk.id, SnapshotStatus::Refused(reason.to_owned()));
             }
@@ -227,11 +254,11 @@ impl SnapshotWorker {
         receiving.size += size;
         receiving.moved_at = now;
         let next_chunk = receiving.next_chunk;
-        metrics::counter!(telemetry::names::SNAPSHOT_RECEIVED_BYTES).increment(chunk.size_bytes() as u64);
-        self.parts
-            .health
-            .snapshot_bytes
-            .fetch_add(chunk.size_bytes() as u64, std::sync::atomic::Ordering::Relaxed);
+        if !receiving.header.is_load() {
+            let bytes = chunk.size_bytes() as u64;
+            metrics::counter!(telemetry::names::SNAPSHOT_RECEIVED_BYTES).increment(bytes);
+            self.parts.health.snapshot_bytes.fetch_add(bytes, std::sync::atomic::Ordering::Relaxed);
+        }
         if let Err(error) = staged {
             if !error.is_limit() {
                 // The engine refuses all writes from now on: a store that went on would acknowledge entries that it
@@ -251,8 +278,14 @@ impl SnapshotWorker {
     /// Offers a snapshot to its peer once all data is durable.
     fn finish(&mut self, key: (StoreId, u64)) {
         let Some(receiving) = self.receiving.remove(&key) else { return };
+        self.ack(key.0, key.1, SnapshotStatus::Done);
+        if receiving.header.is_load() {
+            self.load_files.kept.insert(file_of(&receiving.header));
+            return;
+        }
         metrics::counter!(telemetry::names::SNAPSHOTS_RECEIVED).increment(1);
         let region_id = receiving.header.region.id;
+        self.lacks.on_received(region_id);
         let Receiving { header, mut files, size, last_key, .. } = receiving;
         if last_key.is_empty() {
             self.delete_files(&std::mem::take(&mut files));
@@ -260,12 +293,12 @@ impl SnapshotWorker {
         let received = ReceivedSnapshot { header, files, size, ended: Vec::new() };
         let mail = OperationMail::Snapshot(SnapshotStage::Received(Box::new(received)));
         self.parts.router.send_operation(region_id, mail);
-        self.ack(key.0, key.1, SnapshotStatus::Done);
     }
 
     fn cancel(&mut self, key: (StoreId, u64)) {
         if let Some(receiving) = self.receiving.remove(&key) {
-            metrics::counter!(telemetry::names::SNAPSHOTS_FAILED, "side" => "receiver").increment(1);
+            let failed = metrics::counter!(telemetry::names::SNAPSHOTS_FAILED, "side" => "receiver");
+            failed.increment((!receiving.header.is_load()).into());
             self.delete_files(&receiving.files);
         }
     }

@@ -20,7 +20,7 @@ use crate::{
     ledger::{Account, Reservation},
     limits::{
         ENGINE_SNAPSHOT_OVERDUE, SNAPSHOT_BURST, SNAPSHOT_BYTES_PER_SECOND, SNAPSHOT_CHUNK_BYTES,
-        SNAPSHOT_RESEND_AFTER, SNAPSHOT_STALL_MAX, SNAPSHOT_WINDOW_CHUNKS,
+        SNAPSHOT_RESEND_AFTER, SNAPSHOT_STALL_MAX, SNAPSHOT_STALLED_AFTER, SNAPSHOT_WINDOW_CHUNKS,
     },
     mail::{OperationMail, SnapshotStage, Wanted},
     message::{SnapshotAck, SnapshotChunk, SnapshotHeader, SnapshotMessage, SnapshotStatus},
@@ -29,7 +29,7 @@ use crate::{
 /// An outgoing transfer.
 pub(super) struct Sending {
     header: SnapshotHeader,
-    wanted: Wanted,
+    is_repair: bool,
     source: Source,
     /// The time from which the remaining chunks go to a spool; `None` once that has ended or failed.
     spools_at: Option<Instant>,
@@ -73,7 +73,13 @@ impl Sending {
     }
 
     fn times_out_at(&self) -> Instant {
-        self.moved_at + SNAPSHOT_STALL_MAX
+        // A client waits for a load, which has another way.
+        self.moved_at + if self.header.is_load() { SNAPSHOT_STALLED_AFTER } else { SNAPSHOT_STALL_MAX }
+    }
+
+    fn wanted(&self) -> Wanted {
+        let SnapshotHeader { ref region, from, to, term, .. } = self.header;
+        Wanted { region_id: region.id, from, to, term, is_repair: self.is_repair }
     }
 
     /// Notes that the receiver has staged every chunk below this one.
@@ -117,10 +123,13 @@ impl SnapshotWorker {
         // A stalled transfer keeps out those to the same store, which would stall as well.
         let has_place = |to: Option<StoreId>, is_repair| {
             let transfer = |it: &Sending| Transfer {
-                is_repair: it.wanted.is_repair,
+                is_repair: it.is_repair,
                 holds_place: !is_stalled(now, it.moved_at) || to == Some(it.to_store()),
             };
-            places::has_place(self.sending.values().map(transfer), is_repair)
+            places::has_place(
+                self.sending.values().filter(|it| !it.header.is_load()).map(transfer),
+                is_repair,
+            )
         };
         // The queue may hold every region of the store.
         if !has_place(None, true) {
@@ -143,25 +152,10 @@ impl SnapshotWorker {
                     index = header.position.index.0,
                     "send snapshot"
                 );
-                self.send(wanted.to.store_id, SnapshotMessage::Header(Box::new(header.clone())));
                 let began = SnapshotStage::Began(wanted.to.id, header.position.index);
                 self.parts.router.send_operation(wanted.region_id, OperationMail::Snapshot(began));
-                let resend_at = now + SNAPSHOT_RESEND_AFTER;
-                let reservation = self.parts.ledger.empty(Account::SnapshotsSent);
-                let stage = SendStage::Offered;
                 let source = Source::new(snapshot, self.begin_walk(&header), self.chunk_bytes());
-                let sending = Sending {
-                    header,
-                    wanted,
-                    source,
-                    spools_at: Some(now + ENGINE_SNAPSHOT_OVERDUE),
-                    stage,
-                    moved_at: now,
-                    resend_at,
-                    sent_at: now,
-                    reservation,
-                };
-                self.sending.insert(self.next_id, sending);
+                self.offer(now, header, source, wanted.is_repair);
             }
             Ok(None) => self.report(wanted.region_id, wanted.to, SnapshotOutcome::Failed),
             Err(error) => {
@@ -169,6 +163,23 @@ impl SnapshotWorker {
                 self.report(wanted.region_id, wanted.to, SnapshotOutcome::Failed);
             }
         }
+    }
+
+    /// Begins a transfer.
+    pub(super) fn offer(&mut self, now: Instant, header: SnapshotHeader, source: Source, is_repair: bool) {
+        self.send(header.to.store_id, SnapshotMessage::Header(Box::new(header.clone())));
+        let sending = Sending {
+            spools_at: (!header.is_load()).then_some(now + ENGINE_SNAPSHOT_OVERDUE),
+            header,
+            is_repair,
+            source,
+            stage: SendStage::Offered,
+            moved_at: now,
+            resend_at: now + SNAPSHOT_RESEND_AFTER,
+            sent_at: now,
+            reservation: self.parts.ledger.empty(Account::SnapshotsSent),
+        };
+        self.sending.insert(sending.header.id, sending);
     }
 
     /// Reads the chunk at which the region's last transfer failed. Otherwise each attempt would send all rows before it again.
@@ -201,6 +212,12 @@ impl SnapshotWorker {
         }
         match ack.status {
             SnapshotStatus::Continue { next_chunk } => sending.on_staged(now, next_chunk),
+            SnapshotStatus::Done if sending.header.is_load() => {
+                let region_id = sending.header.region.id;
+                self.sending.remove(&ack.id);
+                self.on_file_staged(now, region_id, ack.id);
+            }
+            SnapshotStatus::Refused(reason) if sending.header.is_load() => self.fail(ack.id, &reason),
             SnapshotStatus::Done => {
                 self.queue.on_sent(from);
                 if let Some(sending) = self.sending.remove(&ack.id) {
@@ -249,7 +266,7 @@ impl SnapshotWorker {
     pub(super) fn pump(&mut self, now: Instant) {
         self.resumes_at = None;
         // A repair may wait for the place of a move.
-        let is_urgent = self.sending.values().any(|it| it.wanted.is_repair) || self.queue.has_repair();
+        let is_urgent = self.sending.values().any(|it| it.is_repair) || self.queue.has_repair();
         // Go on behind the transfer that was served last. If the rate allows one chunk at a time, each transfer gets
         // its turn.
         let behind = self.sending.range(self.last_served.saturating_add(1)..);
@@ -257,26 +274,46 @@ impl SnapshotWorker {
             behind.chain(self.sending.range(..=self.last_served)).map(|(id, _)| *id).collect();
         while !ids.is_empty() {
             ids.retain(|id| {
+                // A load is the work of a client, who sets its rate.
+                if self.sending.get(id).is_some_and(|it| it.header.is_load()) {
+                    return self.send_chunk(now, *id).is_some();
+                }
                 let began = self.parts.clock.monotonic();
                 let ready_at = self.rate.ready_at().max(if is_urgent { began } else { self.next_slice });
                 if ready_at > began {
                     self.resumes_at = Some(ready_at);
                     return false;
                 }
-                let Some(chunk) = self.next_chunk(now, *id) else { return false };
+                let Some(bytes) = self.send_chunk(now, *id) else { return false };
                 self.next_slice =
                     self.parts.background.charge(Job::Snapshots, Priority::urgent_if(is_urgent), began);
-                let Some(sending) = self.sending.get_mut(id) else { return false };
-                sending.sent_at = now;
-                let (to, bytes) = (sending.to_store(), chunk.size_bytes());
-                self.rate.charge_bytes(began - SNAPSHOT_BURST, bytes as u64, SNAPSHOT_BYTES_PER_SECOND);
+                self.rate.charge_bytes(began - SNAPSHOT_BURST, bytes, SNAPSHOT_BYTES_PER_SECOND);
                 self.last_served = *id;
-                metrics::counter!(telemetry::names::SNAPSHOT_SENT_BYTES).increment(bytes as u64);
-                self.send(to, SnapshotMessage::Chunk(chunk));
-                // The receiver stages this chunk while the next one is read.
-                self.outbox.send(&*self.transport);
+                metrics::counter!(telemetry::names::SNAPSHOT_SENT_BYTES).increment(bytes);
                 true
             });
+        }
+    }
+
+    /// Sends the next chunk of a transfer, if it may. Returns its bytes.
+    fn send_chunk(&mut self, now: Instant, id: u64) -> Option<u64> {
+        let chunk = self.next_chunk(now, id)?;
+        let sending = self.sending.get_mut(&id)?;
+        sending.sent_at = now;
+        let (to, bytes) = (sending.to_store(), chunk.size_bytes() as u64);
+        self.send(to, SnapshotMessage::Chunk(chunk));
+        // The receiver stages this chunk while the next one is read.
+        self.outbox.send(&*self.transport);
+        Some(bytes)
+    }
+
+    /// Ends the transfers whose spools the disk needs. Their next attempts find no room for one.
+    pub(super) fn yield_spools(&mut self) {
+        let spooled = self.sending.iter().filter(|(_, it)| matches!(it.source, Source::Spool(_)));
+        for id in Vec::from_iter(spooled.map(|(id, _)| *id)) {
+            if self.parts.spare_bytes() == 0 {
+                self.fail(id, "the disk needs the space of its spool");
+            }
         }
     }
 
@@ -285,9 +322,7 @@ impl SnapshotWorker {
         let parts = &self.parts;
         for sending in self.sending.values_mut().filter(|it| it.spools_at.is_some_and(|at| at <= now)) {
             let began = parts.clock.monotonic();
-            let needed_bytes =
-                parts.config.reserve_bytes.saturating_add(parts.reclaiming.state.lock().working_bytes);
-            match sending.source.spool_next(&*parts.kv, parts.kv.free_bytes().saturating_sub(needed_bytes)) {
+            match sending.source.spool_next(&*parts.kv, parts.spare_bytes()) {
                 Ok(false) => {}
                 Ok(true) => sending.spools_at = None,
                 // The transfer goes on, for a full store must be able to move its regions away.
@@ -301,7 +336,7 @@ impl SnapshotWorker {
         }
     }
 
-    fn chunk_bytes(&self) -> usize {
+    pub(super) fn chunk_bytes(&self) -> usize {
         self.parts.ledger.slice_bytes(SNAPSHOT_CHUNK_BYTES)
     }
 
@@ -342,7 +377,7 @@ impl SnapshotWorker {
                 if let SourceError::Rows(error, walk) = &error {
                     let region = &sending.header.region;
                     self.parts.error_handler.note(region.id, error);
-                    self.unreadable.insert(region.id, (region.range.clone(), walk.clone()));
+                    self.unreadable.insert(region.id, (region.range.clone(), Walk::clone(walk)));
                 }
                 self.fail(id, &error.to_string());
                 None
@@ -351,13 +386,15 @@ impl SnapshotWorker {
     }
 
     fn fail(&mut self, id: u64, reason: &str) {
-        if let Some(wanted) = self.end_unsent(id, reason) {
+        if let Some(load) = self.sending.get(&id).filter(|it| it.header.is_load()) {
+            self.on_file_failed(load.header.region.id, reason);
+        } else if let Some(wanted) = self.end_unsent(id, reason) {
             self.report(wanted.region_id, wanted.to, SnapshotOutcome::Failed);
         }
     }
 
     fn end_unsent(&mut self, id: u64, reason: &str) -> Option<Wanted> {
-        let wanted = self.sending.remove(&id)?.wanted;
+        let wanted = self.sending.remove(&id)?.wanted();
         tracing::info!(
             region = wanted.region_id.0,
             to = wanted.to.store_id.0,
@@ -393,7 +430,7 @@ impl SnapshotWorker {
 
 /// Returns the header of a region's snapshot; `None` if the region has no data here, or none yet with which the
 /// receiver can begin.
-fn read_header(
+pub(super) fn read_header(
     id: u64,
     wanted: &Wanted,
     snapshot: &dyn KvSnapshot,
@@ -420,5 +457,7 @@ fn read_header(
         region_clock: state.region_clock,
         region,
         last_split,
+        size_bytes: state.size.estimate().size_bytes,
+        load_id: 0,
     }))
 }

@@ -5,11 +5,15 @@
 //!
 //! **Invariant:** a chunk has the same rows each time that it is read, for the receiver keeps the first copy.
 
-use std::collections::VecDeque;
+use std::{collections::VecDeque, sync::Arc};
 
 use bytes::Bytes;
 use engine::{KvEngine, KvSnapshot, Spool};
-use kv::rows::{Slice, Walk};
+use kv::{
+    command::load::Form,
+    rows::{Slice, Walk},
+};
+use types::{Pair, size::PAIR_OVERHEAD_BYTES};
 
 pub(super) enum Source {
     Engine {
@@ -18,6 +22,25 @@ pub(super) enum Source {
         copying: Option<(Spooled, Walk)>,
     },
     Spool(Spooled),
+    Batch(Batch),
+}
+
+/// The pairs for one file of a [load](super::load), which the transfers to all peers share.
+#[derive(Clone)]
+pub(super) struct Batch {
+    chunks: Arc<[Vec<Pair>]>,
+    form: Form,
+}
+
+impl Batch {
+    pub(super) fn new(pairs: &[Pair], form: Form, chunk_bytes: usize) -> Batch {
+        let mut size_bytes = 0;
+        let ends_chunk = |pair: &Pair| {
+            size_bytes += pair.key.len() + pair.value.len() + PAIR_OVERHEAD_BYTES;
+            size_bytes >= chunk_bytes && std::mem::take(&mut size_bytes) > 0
+        };
+        Batch { chunks: pairs.split_inclusive(ends_chunk).map(<[Pair]>::to_vec).collect(), form }
+    }
 }
 
 /// Chunks in an engine snapshot.
@@ -41,7 +64,7 @@ pub(super) struct Spooled {
 pub(super) enum SourceError {
     /// Only this one may mean that the replica is corrupt. The walk is at the chunk that failed.
     #[error("{0}")]
-    Rows(kv::Error, Walk),
+    Rows(kv::Error, Box<Walk>),
     #[error(transparent)]
     Spool(engine::Error),
     #[error("the disk has too little free space")]
@@ -61,6 +84,7 @@ impl Source {
         match self {
             Source::Engine { rows, .. } => !rows.starts[offset(number, rows.first)].is_done(),
             Source::Spool(spooled) => number < spooled.end,
+            Source::Batch(batch) => offset(number, 0) < batch.chunks.len(),
         }
     }
 
@@ -77,6 +101,7 @@ impl Source {
             Source::Spool(Spooled { spool, first, .. }) => {
                 spool.get(offset(number, *first)).map_err(SourceError::Spool)
             }
+            Source::Batch(Batch { chunks, form }) => Ok(form.rows(&chunks[offset(number, 0)])),
         }
     }
 
@@ -112,7 +137,8 @@ impl Source {
 
 impl Rows {
     fn read(&self, walk: &mut Walk) -> Result<Slice, SourceError> {
-        walk.read(&*self.snapshot, self.chunk_bytes).map_err(|error| SourceError::Rows(error, walk.clone()))
+        walk.read(&*self.snapshot, self.chunk_bytes)
+            .map_err(|error| SourceError::Rows(error, Box::new(walk.clone())))
     }
 
     fn begin_copy(&self, kv: &dyn KvEngine) -> Result<(Spooled, Walk), SourceError> {

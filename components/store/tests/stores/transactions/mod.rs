@@ -2,6 +2,7 @@
 
 mod costs;
 mod followers;
+mod loads;
 mod records;
 mod restores;
 

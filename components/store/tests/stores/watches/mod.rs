@@ -255,3 +255,22 @@ fn journals_keep_to_their_part_of_the_disk_and_go_when_it_is_full() {
     cluster.pass(3 * SECOND);
     assert_eq!(journal_bytes(&cluster, STORES[2]), 0);
 }
+
+#[test]
+fn a_feed_gets_every_pair_of_a_load_even_if_it_comes_while_the_file_is_sent() {
+    for is_late in [false, true] {
+        let mut cluster = if is_late { without_feed() } else { with_feed(KeyRange::ALL) };
+        let ingest_count = cluster.disk(FIRST).0.counters().kv_ingests;
+        cluster.hang(STORES[2], "snapshot");
+        let pending =
+            crate::loads::start_load(&mut cluster, Command::BatchPut { pairs: crate::loads::pairs("a") });
+        set_feed(&cluster, KeyRange::ALL);
+        cluster.advance(SECOND / 4);
+        cluster.resume(STORES[2], "snapshot");
+        assert_eq!(cluster.finish(pending), Ok(Outcome::Done));
+        let heads =
+            Head::all_in(&KeyRange::ALL, &*cluster.disk(FIRST).1.snapshot()).expect("memory does not fail");
+        assert!(heads.iter().map(|head| head.size_bytes).sum::<u64>() > 40 << 10, "{is_late}");
+        assert_eq!(cluster.disk(FIRST).0.counters().kv_ingests, ingest_count);
+    }
+}
