@@ -16,7 +16,7 @@ SHEAF     = $(abspath $(TARGET))/$(PROFILE)/sheaf
 
 .PHONY: help check demo build setup install release test test-full lint lint-scripts lint-clients lint-commits compile unit doctests \
         sim mixed processes process-test clients s3 console deployments ext4 tikv juicefs upgrade seeds scale stores model mutants fuzz \
-        deny power-loss measure soak bench bench-curve bench-large bench-alone bench-bulk bench-counts
+        deny power-loss measure soak bench bench-curve bench-large bench-alone bench-costs bench-counts
 
 help:                         ## this list
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "make %-13s %s\n", $$1, $$2 }' Makefile
@@ -231,9 +231,9 @@ bench-large: build            ## the large tier: gigabytes, and 20 minutes of lo
 bench-alone: build            ## faults, transactions, operations and backups; writes their tables of benchmarks.md
 	$(MEASURE) alone $(ARGS)
 
-bench-bulk: needs-examples build ## a transaction of 30 MB through client-go, beside raw batch puts
-	go -C tests/clients/go build -modfile newest.mod -o $(abspath $(TARGET))/clients/go-bulk ./bulk
-	$(MEASURE) bulk $(TARGET)/clients/go-bulk
+bench-costs: needs-examples build ## every operation through client-go, the Rust client and the command line; writes its tables of benchmarks.md
+	go -C tests/clients/go build -modfile newest.mod -tags recent -o $(abspath $(TARGET))/clients/go-costs ./costs
+	$(MEASURE) costs $(TARGET)/clients/go-costs $(ARGS)
 
 bench-counts: needs-bench-counts build ## instructions, cache misses, allocations and copies per request, against a budget (LOADS="put-1000"); then the kernel's part
 	cargo run --quiet --release -p counts -- $(TARGET)/counts $(LOADS)

@@ -13,7 +13,7 @@
 mod alone;
 mod background;
 mod backup;
-mod bulk;
+mod costs;
 mod curve;
 mod figures;
 mod idle;
@@ -55,8 +55,8 @@ enum Verb {
     Pair(pair::Options),
     /// The system calls, wake-ups and page faults of a put, at full and at light load. It needs `perf`, and root.
     Kernel,
-    /// A transaction of 60,000 keys and 30 MB through client-go: its byte rate beside that of raw batch puts.
-    Bulk(bulk::Options),
+    /// Every operation through client-go, the Rust client and the command line, beside the plainest one with the same bytes.
+    Costs(costs::Options),
     #[command(flatten)]
     Operation(operation::Operation),
 }
@@ -71,7 +71,7 @@ async fn main() -> Result<()> {
         Verb::Page => Ok(fs::write(systems::PAGE, tests::results::with_tables(systems::PAGE.as_ref())?)?),
         Verb::Pair(options) => pair::measure(&options).await,
         Verb::Kernel => kernel::measure().await,
-        Verb::Bulk(options) => Box::pin(bulk::measure(&options)).await,
+        Verb::Costs(options) => Box::pin(costs::measure(&options)).await,
         Verb::Operation(operation) => operation.measure().await.map(drop),
     }
 }
