@@ -48,12 +48,17 @@ pub(crate) const RENEW_INTERVAL: Duration = Duration::from_secs(60);
 pub(crate) const CONCURRENCY: usize = 4;
 
 /// The same for small ones, whose time goes to round trips and fsyncs.
-pub(crate) const CONCURRENCY_MAX: usize = 32;
+const CONCURRENCY_MAX: usize = 32;
 
-/// Returns the concurrency at which parts of these sizes take about the memory of [`CONCURRENCY`] least chunks.
-pub(crate) fn concurrency_for(sizes: impl ExactSizeIterator<Item = u64>) -> usize {
-    let (count, bytes) = (sizes.len(), usize::try_from(sizes.sum::<u64>()).unwrap_or(usize::MAX));
-    (CONCURRENCY * CHUNK_BYTES_MIN * count / bytes.max(1)).clamp(CONCURRENCY, CONCURRENCY_MAX)
+/// Returns the concurrency at which even the largest of these parts take little memory together.
+pub(crate) fn concurrency_for(sizes: impl Iterator<Item = u64>) -> usize {
+    let (mut sizes, mut sum) = (Vec::from_iter(sizes.map(|size| size.min(CHUNK_BYTES_MAX))), 0);
+    sizes.sort_unstable();
+    let fitting = sizes.iter().rev().take(CONCURRENCY_MAX).take_while(|size| {
+        sum += **size;
+        sum <= CHUNK_BYTES_MAX + (CONCURRENCY * CHUNK_BYTES_MIN) as u64
+    });
+    fitting.count().max(CONCURRENCY)
 }
 
 /// The least bytes of a chunk, unless its region ends.
@@ -106,3 +111,15 @@ pub(crate) const BASE_CHECK_INTERVAL: Duration = Duration::from_mins(15);
 
 /// The memory for the changes that a restore folds at a time. With more changed keys, it reads all segments several times.
 pub(crate) const FOLD_BYTES_MAX: usize = 512 << 20;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn many_small_parts_do_not_raise_the_concurrency_of_large_ones() {
+        let beside =
+            |large_count| concurrency_for([1 << 30].repeat(large_count).into_iter().chain([300; 10_000]));
+        assert_eq!([0, 1, 32].map(beside), [CONCURRENCY_MAX, CONCURRENCY_MAX, CONCURRENCY]);
+    }
+}

@@ -10,6 +10,8 @@ pub const BATCH_BYTES_MAX: usize = 256 * 1024;
 /// The same two limits for a bulk load, in which each call becomes a file. With 16 bytes for each pair it still fits an entry.
 pub(crate) const LOAD_KEYS_MAX: usize = 65_536;
 pub(crate) const LOAD_BYTES_MAX: usize = 4_608 << 10;
+/// The keys of such a call in a transaction. If it goes through the log after all, each key costs its apply worker several reads.
+pub(crate) const LOAD_TXN_KEYS_MAX: usize = 8_192;
 /// The most pairs that a read asks for in one call.
 pub const PAIRS_MAX: u32 = 1_024;
 /// The intended size of a page of a scan, in bytes, once the size of its pairs is known. A store refuses an answer that

@@ -12,7 +12,7 @@ use crate::{
         work::{behind, keep_last},
     },
     limits::{
-        BATCH_BYTES_MAX, BATCH_KEYS_MAX, CALL_TIME_MAX, LOAD_BYTES_MAX, LOAD_KEYS_MAX, PAIRS_MAX,
+        BATCH_BYTES_MAX, BATCH_KEYS_MAX, CALL_TIME_MAX, LOAD_BYTES_MAX, LOAD_TXN_KEYS_MAX, PAIRS_MAX,
         PLAIN_TXNS_MAX,
     },
 };
@@ -54,7 +54,7 @@ impl Client {
     async fn change(&self, mut changes: Vec<Change>, options: TxnOptions) -> Result<Reply> {
         keep_last(&mut changes, |change| &change.0);
         let mut batches = match self.driver.is_loading {
-            true => batches(changes, LOAD_KEYS_MAX, LOAD_BYTES_MAX),
+            true => batches(changes, LOAD_TXN_KEYS_MAX, LOAD_BYTES_MAX),
             false => batches(changes, BATCH_KEYS_MAX, BATCH_BYTES_MAX),
         };
         if batches.len() == 1 {

@@ -17,7 +17,7 @@ use super::{
 };
 use crate::{
     Error, Result, Stores,
-    limits::{CONCURRENCY_MAX, CUTS_LOST_MAX},
+    limits::{CUTS_LOST_MAX, concurrency_for},
 };
 
 /// A reader of one range. Each page has every write that was acknowledged before the first read, or before the first one after
@@ -93,7 +93,8 @@ impl<'a, S: Stores> Reader<'a, S> {
         let cut = self.cut().await?;
         // A visitor may need only the first page.
         let (first, others) = cut.pieces.split_at(1);
-        for pieces in [first].into_iter().chain(others.chunks(CONCURRENCY_MAX)) {
+        let at_once = concurrency_for(others.iter().map(|piece| piece.size_bytes));
+        for pieces in [first].into_iter().chain(others.chunks(at_once)) {
             let parts = Vec::from_iter(pieces.iter().map(|piece| piece.range.intersection(&self.range)));
             let pages = try_join_all(parts.iter().map(|part| self.read(part))).await?;
             for (part, mut page) in parts.into_iter().zip(pages) {

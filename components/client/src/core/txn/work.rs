@@ -15,7 +15,7 @@ use crate::{
         Position, Work,
         work::{batch_prefix, cut_keys, cut_off, cut_range},
     },
-    limits::{BATCH_BYTES_MAX, BATCH_KEYS_MAX, LOAD_BYTES_MAX, LOAD_KEYS_MAX},
+    limits::{BATCH_BYTES_MAX, BATCH_KEYS_MAX, LOAD_BYTES_MAX, LOAD_TXN_KEYS_MAX},
 };
 
 /// A step of a transaction. A scan has one range, and goes only to its first region.
@@ -73,11 +73,12 @@ impl TxnWork {
         let TxnCommand::Prewrite(Prewrite { is_one_phase: true, mutations, .. }) = &**command else {
             return false;
         };
-        // A store that falls back to two phases repeats the primary in each lock.
         let size_bytes =
             mutations.iter().map(|it| it.key.len() + it.value.len() + PAIR_OVERHEAD_BYTES).sum::<usize>();
         mutations.last().is_some_and(|last| region.contains_key(&last.key))
-            && size_bytes <= LOAD_BYTES_MAX + LOAD_KEYS_MAX * PAIR_OVERHEAD_BYTES
+            && mutations.len() <= LOAD_TXN_KEYS_MAX
+            && size_bytes <= LOAD_BYTES_MAX + LOAD_TXN_KEYS_MAX * PAIR_OVERHEAD_BYTES
+            // A store that falls back to two phases repeats the primary in each lock.
             && mutations.len() * command.lock_overhead_bytes() <= 8 * LOAD_BYTES_MAX
     }
 

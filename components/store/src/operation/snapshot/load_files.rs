@@ -1,7 +1,7 @@
 //! The files of [loads](super::load) at the stores that have received them.
 //!
 //! A store cannot tell whether the leader will propose a file. But only one index can name it, so the store keeps it until that index
-//! is applied and flushed. An ingested file is a hard link, and takes no space meanwhile.
+//! is applied and flushed. An ingested file is a hard link, and shares its space with the table.
 
 use std::collections::BTreeSet;
 
@@ -57,6 +57,8 @@ impl SnapshotWorker {
             "the file is here already"
         } else if kept.len() + self.receiving.len() >= LOAD_FILES_MAX {
             "too many files of loads are here"
+        } else if header.size_bytes > self.parts.spare_bytes() {
+            "the disk has too little free space"
         } else {
             return Ok(());
         };
