@@ -40,21 +40,22 @@ async fn the_check_prints_the_values_that_follow_from_the_limits() -> Result<()>
 }
 
 #[tokio::test]
-async fn the_allocator_keeps_free_pages_unless_memory_is_scarce_or_the_operator_has_chosen() -> Result<()> {
+async fn the_allocator_keeps_free_pages_as_the_sizes_allow_unless_the_operator_has_chosen() -> Result<()> {
     let folder = tempfile::tempdir()?;
-    for chosen in [None, Some("7")] {
+    for (cache, chosen, delay) in
+        [("64MiB", None, "10"), ("256MiB", None, "1000"), ("2GiB", None, "30000"), ("2GiB", Some("7"), "7")]
+    {
         let mut command = Command::new(tests::binary()?);
         command.args(["start", "--check", "--single", "--data-dir"]).arg(folder.path().join("data"));
+        command.env("SHEAF_MEMORY_LIMIT", "128MiB").env("SHEAF_BLOCK_CACHE_SIZE", cache);
         // The allocator then prints its options as each process starts.
         command.env("MIMALLOC_VERBOSE", "1").env_remove("MIMALLOC_PURGE_DELAY");
         let ended = command.envs(chosen.map(|it| ("MIMALLOC_PURGE_DELAY", it))).output().await?;
-        let (sizes, options) = (String::from_utf8(ended.stdout)?, String::from_utf8(ended.stderr)?);
+        let options = String::from_utf8(ended.stderr)?;
         assert!(ended.status.success(), "{options}");
-        let gibibytes = sizes.split_once(" GiB of memory").and_then(|(before, _)| before.rsplit(' ').next());
-        let is_ample = gibibytes.map(str::parse::<f64>).transpose()?.is_some_and(|count| count >= 4.0);
         let in_force =
             options.rsplit_once("'purge_delay': ").and_then(|(_, rest)| rest.split_whitespace().next());
-        assert_eq!(in_force, chosen.or(Some(if is_ample { "30000" } else { "1000" })), "{sizes}{options}");
+        assert_eq!(in_force, Some(delay), "{options}");
     }
     Ok(())
 }

@@ -203,9 +203,11 @@ fn exit_code(result: Result<Code>) -> u8 {
 
 fn run_start(args: StartArgs, commit: &'static str) -> Result<()> {
     let (exits_with_parent, is_check) = (args.exit_with_parent, args.check);
-    start::keep_free_pages();
     let file = args.config.clone();
     let settings = Settings::load(flags_of(args)?, file.as_deref())?;
+    if file.is_none_or(|path| path.is_file()) {
+        start::fit_allocator(&settings);
+    }
     if is_check {
         start::check(&settings)?;
         let (capacity, values) = settings.sizing();

@@ -15,7 +15,7 @@ use std::{
     time::Duration,
 };
 
-pub(crate) use capacity::Capacity;
+use capacity::Capacity;
 use ctl::{CERTS_VARIABLE, ENDPOINTS_VARIABLE};
 use keys::{AUTO, KEYS};
 use telemetry::LogFormat;

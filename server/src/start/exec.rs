@@ -12,24 +12,30 @@ use std::{
 
 use signal_hook::consts::SIGPIPE;
 
-use crate::config::Capacity;
+use crate::config::Settings;
 
 /// The milliseconds for which the allocator keeps free pages. It reads them only from the environment, as a process starts.
 const PURGE_DELAY: &str = "MIMALLOC_PURGE_DELAY";
 
-/// Longer than a busy store takes to fill the next memtable. With the default of a second, the kernel takes the pages of each
-/// flushed memtable back, and has to clear them again.
-const PURGE_DELAY_MS: &str = "30000";
+/// The least sizes of `memory_limit` and `block_cache_size` together at which a store can spare the memory for that delay: those
+/// that it chooses in 4 GiB and in 1 GiB. `None` is the allocator's default, a second.
+const PURGE_DELAYS: [(u64, Option<&str>); 3] = [
+    // Longer than a busy store takes to fill the next memtable. Otherwise the kernel takes the pages of each flushed one back,
+    // and has to clear them again.
+    (1_536 << 20, Some("30000")),
+    (384 << 20, None),
+    // A store that catches up frees hundreds of mebibytes in a second.
+    (0, Some("10")),
+];
 
-/// The least memory of a machine or container that has room for the kept pages.
-const KEEPING_MEMORY_BYTES_MIN: u64 = 4 << 30;
-
-/// Starts the process anew with an allocator that keeps free pages, unless it has one or memory is scarce. The caller must not have
-/// read any input, because a pipe cannot be read twice.
-pub(crate) fn keep_free_pages() {
-    if env::var_os(PURGE_DELAY).is_none() && Capacity::find().memory_bytes >= KEEPING_MEMORY_BYTES_MIN {
-        // A store that cannot do this is only slower.
-        drop(with(PURGE_DELAY, PURGE_DELAY_MS));
+/// Starts the process anew with an allocator that fits the store's sizes, unless it has one. The caller must have read no pipe,
+/// which cannot be read twice.
+pub(crate) fn fit_allocator(settings: &Settings) {
+    let bytes = settings.store.memory_limit_bytes + settings.engines.block_cache_bytes as u64;
+    let delay = PURGE_DELAYS.into_iter().find(|(bytes_min, _)| bytes >= *bytes_min).and_then(|(_, it)| it);
+    if let Some(delay) = delay.filter(|_| env::var_os(PURGE_DELAY).is_none()) {
+        // A store that cannot do this still works.
+        drop(with(PURGE_DELAY, delay));
     }
 }
 

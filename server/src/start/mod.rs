@@ -28,7 +28,7 @@ use tokio::{
 };
 use transport::Credentials;
 
-pub(crate) use self::exec::keep_free_pages;
+pub(crate) use self::exec::fit_allocator;
 use crate::{
     access,
     config::{Settings, misspelt_variables},
