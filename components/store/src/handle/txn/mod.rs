@@ -4,7 +4,7 @@ mod admit;
 mod barriers;
 mod confirm;
 
-use std::{ops::ControlFlow, sync::Arc};
+use std::sync::Arc;
 
 use kv::{keys::TxnRow, read::Budget};
 use types::{
@@ -13,6 +13,7 @@ use types::{
 };
 
 use crate::{
+    disk::has_no_rows,
     error::{Error, Result},
     handle::Store,
     limits::COUNT_SLICE_BYTES,
@@ -70,14 +71,8 @@ impl Store {
     pub fn lacks_txn_rows(&self, range: &KeyRange) -> bool {
         let snapshot = self.inner.kv.snapshot();
         // A deletion leaves the status records to the garbage collection.
-        TxnRow::ALL.into_iter().filter(|row| *row != TxnRow::Mark).map(|row| row.range(range)).all(|rows| {
-            let mut is_empty = true;
-            let scanned = snapshot.scan(&rows.start_key, &rows.end_key, false, &mut |_, _| {
-                is_empty = false;
-                ControlFlow::Break(())
-            });
-            scanned.is_ok() && is_empty
-        })
+        let kinds = TxnRow::ALL.into_iter().filter(|row| *row != TxnRow::Mark);
+        kinds.map(|row| row.range(range)).all(|rows| has_no_rows(&rows.start_key, &rows.end_key, &*snapshot))
     }
 
     /// Returns the counts since the store has started.

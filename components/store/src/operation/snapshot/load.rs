@@ -10,15 +10,13 @@
 use std::{
     borrow::Cow,
     collections::{BTreeMap, BTreeSet, VecDeque},
-    ops::ControlFlow,
     slice::from_ref,
     sync::Arc,
 };
 
-use engine::KvSnapshot;
 use kv::command::load::Form;
 use types::{
-    Command, Feature, Instant, KeyRange, Load, Outcome, Pair, Region, RegionId, Request, Token,
+    Command, Feature, Instant, Load, Outcome, Pair, Region, RegionId, Request, Token,
     txn::{Prewrite, Timestamp, TxnCommand, TxnOutcome},
 };
 
@@ -29,6 +27,7 @@ use super::{
 };
 use crate::{
     apply::load::overtaken,
+    disk::has_no_rows,
     error::Result,
     limits::{LOAD_LOOK_INTERVAL, LOAD_WAIT_MAX, LOADS_SENT_MAX},
     mail::{RaftMail, SnapshotMail, Wanted},
@@ -115,26 +114,26 @@ impl SnapshotWorker {
             && time.check(self.store_id, region).is_ok()
             && journal.is_none_or(|it| it.feeds.overlapping(&region.range).next().is_none())
             && self.are_all_ready(region);
-        let (start_ts, file) =
-            (prewrite.map_or(Timestamp::ZERO, |it| it.start_ts), |pairs: &[Pair], form| {
-                Batch::new(pairs, form, self.chunk_bytes())
-            });
-        let (commit, files) = match prewrite {
-            None if can_load && is_empty(&range, &*snapshot) => {
-                (None, vec![file(&pairs, Form::Raw(time.wall))])
+        if !can_load {
+            return None;
+        }
+        let start_ts = prewrite.map_or(Timestamp::ZERO, |it| it.start_ts);
+        let file = |pairs: &[Pair], form| Batch::new(pairs, form, self.chunk_bytes());
+        let (commit, files) = if let Some(prewrite) = prewrite {
+            let may_choose = Tenure(wanted.term, region.epoch.version).number() == raised_in;
+            if !(may_choose && kv::txn::load::is_free(&range, start_ts, &*snapshot)) {
+                return None;
             }
-            Some(prewrite)
-                if can_load
-                    && Tenure(wanted.term, region.epoch.version).number() == raised_in
-                    && kv::txn::load::is_free(&range, start_ts, &*snapshot) =>
-            {
-                let (commit_ts, claim) = self.choose_commit_ts(region_id, request, prewrite)?;
-                let apart = Vec::from_iter(pairs.iter().filter(|it| kv::txn::load::is_apart(it)).cloned());
-                let mut files = vec![file(&pairs, Form::Versions { start_ts, commit_ts })];
-                files.extend((!apart.is_empty()).then(|| file(&apart, Form::Values { start_ts })));
-                (Some((commit_ts, claim)), files)
-            }
-            None | Some(_) => return None,
+            let (commit_ts, claim) = self.choose_commit_ts(region_id, request, prewrite)?;
+            let apart = Vec::from_iter(pairs.iter().filter(|it| kv::txn::load::is_apart(it)).cloned());
+            let mut files = vec![file(&pairs, Form::Versions { start_ts, commit_ts })];
+            files.extend((!apart.is_empty()).then(|| file(&apart, Form::Values { start_ts })));
+            (Some((commit_ts, claim)), files)
+        } else {
+            // Over other keys, a file would have to be compacted like a flushed one.
+            let (start_key, end_key) = kv::keys::user_range(&range);
+            has_no_rows(&start_key, &end_key, &*snapshot)
+                .then(|| (None, vec![file(&pairs, Form::Raw(time.wall))]))?
         };
         let (term, index) = (wanted.term, last.index.next());
         let load = Load { range, term, index, ids: Vec::new(), start_ts, size, first_expiry };
@@ -243,14 +242,4 @@ impl SnapshotWorker {
         self.loads.proposed.insert(region_id);
         self.parts.router.send_raft(region_id, RaftMail::Propose(vec![Admitted { arrived: now, ..batch }]));
     }
-}
-
-/// Returns whether a range has no raw key. Over other keys, a file would have to be compacted like a flushed one.
-fn is_empty(range: &KeyRange, snapshot: &dyn KvSnapshot) -> bool {
-    let ((start_key, end_key), mut has_key) = (kv::keys::user_range(range), false);
-    let scanned = snapshot.scan_keys(&start_key, &end_key, false, &mut |_, _| {
-        has_key = true;
-        ControlFlow::Break(())
-    });
-    scanned.is_ok() && !has_key
 }
