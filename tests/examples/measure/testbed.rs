@@ -41,6 +41,25 @@ pub(crate) fn spell(place: u128) -> String {
     format!("{place:016x}")
 }
 
+/// Waits for a `window` in which the stores' CPU time `is_little`. Returns their CPU time before it.
+pub(crate) async fn cpu_time_when_still(
+    cluster: &Cluster,
+    window: Duration,
+    is_little: impl Fn(Duration) -> bool,
+) -> Result<Duration> {
+    let used = || anyhow::Ok(cluster.cpu_times()?.iter().sum::<Duration>());
+    let (mut before, deadline) = (used()?, Instant::now() + TIMEOUT);
+    loop {
+        tokio::time::sleep(window).await;
+        let after = used()?;
+        if is_little(after - before) {
+            return Ok(before);
+        }
+        ensure!(Instant::now() < deadline, "the stores do not become idle");
+        before = after;
+    }
+}
+
 impl Testbed {
     /// Starts three stores and splits the keyspace.
     pub(crate) async fn start(options: Options, region_count: usize) -> Result<Testbed> {
@@ -140,17 +159,7 @@ impl Testbed {
 
     /// Waits until the stores use hardly any CPU.
     pub(crate) async fn wait_until_still(&self) -> Result<()> {
-        let mut before: Duration = self.cluster.cpu_times()?.iter().sum();
-        let deadline = Instant::now() + TIMEOUT;
-        loop {
-            tokio::time::sleep(STILL_FOR).await;
-            let after: Duration = self.cluster.cpu_times()?.iter().sum();
-            if after - before < STILL_FOR / 5 {
-                return Ok(());
-            }
-            ensure!(Instant::now() < deadline, "the stores do not become idle");
-            before = after;
-        }
+        cpu_time_when_still(&self.cluster, STILL_FOR, |used| used < STILL_FOR / 5).await.map(drop)
     }
 
     /// Prints the time that it took to set up the cluster.

@@ -6,19 +6,18 @@ mod commands;
 mod data;
 mod rust;
 
-use std::{
-    path::PathBuf,
-    time::{Duration, Instant},
-};
+use std::{path::PathBuf, time::Duration};
 
-use anyhow::{Result, ensure};
+use anyhow::Result;
 use tests::Cluster;
 
-use crate::systems::{self, PAGE};
+use crate::{
+    systems::{self, PAGE},
+    testbed,
+};
 
 /// The stores are still if they use at most a tenth of a core for this time.
 const STILL_FOR: Duration = Duration::from_millis(300);
-const STILL_TIMEOUT: Duration = Duration::from_secs(120);
 
 #[derive(clap::Args)]
 pub(crate) struct Options {
@@ -47,17 +46,7 @@ pub(crate) async fn measure(Options { go, only, page }: &Options) -> Result<()> 
 
 /// Returns the stores' CPU time, once they have ended the work that they do behind their answers.
 async fn cpu_time_when_still(cluster: &Cluster) -> Result<Duration> {
-    let used = || anyhow::Ok(cluster.cpu_times()?.iter().sum::<Duration>());
-    let (mut before, deadline) = (used()?, Instant::now() + STILL_TIMEOUT);
-    loop {
-        tokio::time::sleep(STILL_FOR).await;
-        let after = used()?;
-        if after - before <= STILL_FOR / 10 {
-            return Ok(before);
-        }
-        ensure!(Instant::now() < deadline, "the stores do not become idle");
-        before = after;
-    }
+    testbed::cpu_time_when_still(cluster, STILL_FOR, |used| used <= STILL_FOR / 10).await
 }
 
 /// Formats the figures at both sizes.
