@@ -74,6 +74,7 @@ mod past;
 mod peer;
 mod ports;
 mod read;
+mod region_map;
 mod replica;
 mod request;
 mod round;

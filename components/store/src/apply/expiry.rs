@@ -50,7 +50,8 @@ impl ApplyWorker {
         let Some(expired_by) = self.parts.health.settled_time(self.now) else {
             return;
         };
-        let mut regions = self.regions.range_mut(searches.next_region..);
+        let first = searches.next_region;
+        let mut regions = self.regions.select(|region_id| region_id >= first);
         for (region_id, applier) in regions.by_ref().take(EXPIRY_LOOK_REGIONS_MAX) {
             if applier.announces_expiries(&self.parts) {
                 searches.next_timetable_look.get_or_insert(self.now);
@@ -59,16 +60,16 @@ impl ApplyWorker {
             let size = &applier.state.size;
             // The first command of an empty region sets its estimate.
             let is_unwritten = applier.state.region_clock == WallTime(0) && *size == SizeEstimate::EMPTY;
-            if *region_id != RegionId::PLACEMENT
+            if region_id != RegionId::PLACEMENT
                 && !is_unwritten
                 && size.expiring.is_due(expired_by, size.estimate().size_bytes)
                 && let Some(tenure) = applier.view.read(Tenure::of)
                 && searches.begin(applier, tenure)
             {
-                self.parts.router.remover.send(RemoverMail::Due(*region_id));
+                self.parts.router.remover.send(RemoverMail::Due(region_id));
             }
         }
-        searches.next_region = regions.next().map(|(region_id, _)| *region_id).unwrap_or_default();
+        searches.next_region = regions.next().map(|(region_id, _)| region_id).unwrap_or_default();
     }
 
     pub(super) fn on_searched(&mut self, region_id: RegionId, result: Result<Box<Findings>>) {

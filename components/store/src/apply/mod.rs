@@ -50,6 +50,7 @@ use crate::{
         RaftMail,
     },
     ports::PlacementClient,
+    region_map::RegionMap,
     router::Router,
     shared::{Shared, parts},
     size::SplitLimit,
@@ -86,7 +87,7 @@ pub(crate) struct ApplyWorker {
     isolator: Isolator,
     postponed_counts: size::PostponedCounts,
     searches: expiry::Searches,
-    pub(crate) regions: BTreeMap<RegionId, Box<Applier>>,
+    pub(crate) regions: RegionMap<Applier>,
     /// The writes of the round, which its later commands see.
     pub(crate) round: kv::Round,
     pub(crate) effects: Effects,
@@ -146,7 +147,7 @@ impl ApplyWorker {
             isolator: Isolator::new(shared),
             postponed_counts: size::PostponedCounts::default(),
             searches: expiry::Searches::default(),
-            regions: BTreeMap::new(),
+            regions: RegionMap::new(),
             round: kv::Round::new(),
             effects: Effects::default(),
             token_waits: TokenWaits::default(),
@@ -159,7 +160,7 @@ impl ApplyWorker {
         if self.regions.len() > CACHED_REGIONS_MAX {
             let commits =
                 mail.iter().filter_map(|mail| if let ApplyMail::Commit(it) = mail { Some(it) } else { None });
-            prefetch::all(commits.clone().filter_map(|it| self.regions.get(&it.region_id)).map(Box::as_ref));
+            prefetch::all(commits.clone().filter_map(|it| self.regions.get(&it.region_id)));
             prefetch::all(commits);
         }
     }
@@ -240,7 +241,7 @@ impl ApplyWorker {
             Ok(applier) => {
                 self.effects.has_new_journal |= applier.journal.is_some();
                 applier.report_journal(&*self.parts.kv, &self.parts.journals);
-                self.regions.insert(region_id, Box::new(applier));
+                self.regions.insert(region_id, applier);
             }
             Err(error) => self.fail(region_id, "load the rows", &error),
         }

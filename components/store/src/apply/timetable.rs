@@ -40,7 +40,7 @@ impl ApplyWorker {
         let large_count = std::mem::take(&mut searches.large_timetable_count);
         let bytes_max = (all_bytes / parts.router.apply.len() / large_count.max(1)).max(TIMETABLE_BYTES_MIN);
         let mut pause = None;
-        for (region_id, applier) in &mut self.regions {
+        for (region_id, applier) in self.regions.select(|_| true) {
             if !applier.announces_expiries(parts) {
                 applier.upcoming = None;
                 continue;
@@ -58,14 +58,14 @@ impl ApplyWorker {
                 let is_urgent = applier.upcoming.is_none();
                 let timetable = Timetable::new(bytes_max);
                 applier.upcoming = Some(Box::new(Upcoming { timetable, tenure, unanswered: Arc::default() }));
-                parts.router.remover.send(RemoverMail::List { region_id: *region_id, bytes_max, is_urgent });
+                parts.router.remover.send(RemoverMail::List { region_id, bytes_max, is_urgent });
             }
             let Some(upcoming) = &mut applier.upcoming else { continue };
             upcoming.timetable.set_bytes_max(bytes_max);
             let is_large = upcoming.timetable.size_bytes() > TIMETABLE_BYTES_MIN / 2
-                || searches.running.contains_key(region_id);
+                || searches.running.contains_key(&region_id);
             searches.large_timetable_count += usize::from(is_large);
-            if upcoming.propose_removals(now, *region_id, expired_by, parts) {
+            if upcoming.propose_removals(now, region_id, expired_by, parts) {
                 pause = Some(TIMETABLE_LOOK_INTERVAL_BEHIND);
             }
         }

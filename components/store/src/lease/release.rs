@@ -14,7 +14,8 @@ use crate::{
     limits::{LEADER_ASK_AFTER, RELEASE_REPEAT_INTERVAL, SLEEP_ITEMS_MAX},
     message::{Follower, Lane, ReleaseStep, StoreMessage, SupportMessage},
     outbox::Outbox,
-    replica::{PeerMap, Scope},
+    region_map::RegionMap,
+    replica::Scope,
 };
 
 #[derive(Default)]
@@ -71,7 +72,7 @@ impl Releases {
     }
 
     /// Checks that no view relies on a follower whose release is about to leave.
-    pub(super) fn check_views(&self, peers: &PeerMap<impl LeasePeer>) {
+    pub(super) fn check_views(&self, peers: &RegionMap<impl LeasePeer>) {
         let granted = self.unsent.iter().filter(|((_, step), _)| *step == ReleaseStep::Granted);
         for follower in granted.flat_map(|(_, followers)| followers) {
             let Some(peer) = peers.get(&follower.region_id) else { continue };

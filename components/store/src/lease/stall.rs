@@ -21,7 +21,8 @@ use crate::{
     limits::{STALL_BEHIND_BACKLOG_MAX, STALL_TIMEOUTS},
     mail::{LivenessMail, SnapshotMail},
     message::{RaftEnvelope, StoreMessage},
-    replica::{PeerMap, Scope},
+    region_map::RegionMap,
+    replica::Scope,
     shared::Shared,
 };
 
@@ -90,7 +91,7 @@ pub(crate) fn must_free_memory(shared: &Shared, region_id: RegionId, stalled_for
 
 /// Notes whether a batch of one store acknowledges new entries. An empty probe passes even where entries do not.
 pub(crate) fn note_acknowledgements(
-    peers: &PeerMap<impl LeasePeer>,
+    peers: &RegionMap<impl LeasePeer>,
     shared: &Shared,
     now: Instant,
     messages: &[StoreMessage],

@@ -20,7 +20,7 @@ use types::{
 pub(crate) use self::{
     contact::LastHeard,
     output::RoundOutput,
-    scope::{Driven, PeerMap, Scope},
+    scope::{Driven, Scope},
     start::{PeerStart, behaviour, options},
 };
 use crate::{error::Error, health::state::other_stores::OtherStores, view::RegionView};

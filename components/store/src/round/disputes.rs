@@ -13,7 +13,8 @@ use types::RegionId;
 use crate::{
     limits::DISPUTE_KNOWN_FOR,
     peer::Peer,
-    replica::{PeerMap, RoundOutput, Scope},
+    region_map::RegionMap,
+    replica::{RoundOutput, Scope},
     shared::Shared,
 };
 
@@ -34,7 +35,7 @@ impl Disputes {
     pub(super) fn note(
         &mut self,
         region_id: RegionId,
-        peers: &mut PeerMap<Peer>,
+        peers: &mut RegionMap<Peer>,
         shared: &Shared,
         out: &mut RoundOutput,
     ) {

@@ -37,7 +37,8 @@ use crate::{
     operation::{self, Context, Lifecycle},
     peer::{LogRoom, Peer, ProposedCounts},
     ports::{LeadChanges, Transport},
-    replica::{Driven, PeerMap, Replica, RoundOutput},
+    region_map::RegionMap,
+    replica::{Driven, Replica, RoundOutput},
     request::{Admitted, PendingRead, admin::Compaction, check::no_peer},
     shared::Shared,
 };
@@ -62,7 +63,7 @@ pub(crate) struct RaftWorker {
     at: usize,
     shared: Arc<Shared>,
     transport: Arc<dyn Transport>,
-    peers: PeerMap<Peer>,
+    peers: RegionMap<Peer>,
     lifecycle: Lifecycle,
     /// The times at which peers need a round. Some are out of date, and are skipped.
     timers: BTreeSet<(Instant, RegionId)>,
@@ -106,10 +107,9 @@ impl Worker for RaftWorker {
         self.support.tick(scope!(self), now.monotonic, &mut self.leadership_changes);
         self.follow_hold(now.monotonic);
         // 2. Propose; Ready → messages, log batch, committed entries.
-        let touched = std::mem::take(&mut self.touched);
-        self.collect(now, &touched);
         // 3. Views of the regions, before a message of this round can leave the store; timers.
-        self.publish(now, &touched);
+        let touched = std::mem::take(&mut self.touched);
+        self.visit(now, &touched);
         self.support.send(scope!(self), now.monotonic);
         // 4. Appends leave before the own fsync (thesis 10.2.1).
         self.out.messages.send(&*self.transport);
@@ -146,7 +146,7 @@ impl RaftWorker {
             time: shared.health.time(shared.clock.monotonic()),
             shared,
             transport,
-            peers: PeerMap::new(),
+            peers: RegionMap::new(),
             lifecycle: Lifecycle::default(),
             timers: BTreeSet::new(),
             with_log: BTreeSet::new(),
@@ -396,14 +396,15 @@ impl RaftWorker {
         self.hand_over.tick(scope!(self), now.monotonic, self.space);
     }
 
-    /// Proposes the waiting writes of the touched peers, and collects what these have to send, write and apply. Each
-    /// peer gets one visit: with thousands of them, a peer has left the processor's cache before a second one.
-    fn collect(&mut self, now: Now, touched: &[RegionId]) {
+    /// Proposes the waiting writes of the touched peers, collects what these have to send, write and apply, and publishes
+    /// their new state. Each peer gets one visit: with thousands of them, a peer has left the processor's cache before a
+    /// second one. Removed peers that have nothing under way end here.
+    fn visit(&mut self, now: Now, touched: &[RegionId]) {
         metrics::counter!(names::RAFT_ROUNDS).increment(1);
         metrics::counter!(names::RAFT_ROUND_REGIONS).increment(touched.len() as u64);
         self.out.expect(touched.len());
         let mut proposed = ProposedCounts::default();
-        let mut ready = raft::Ready::default();
+        let (mut ready, mut ended) = (raft::Ready::default(), Vec::new());
         let may_gather = now.monotonic >= self.gathers_from && self.shared.ledger.has_room_to_gather();
         for region_id in touched {
             let Some(peer) = self.peers.get_mut(region_id) else { continue };
@@ -414,16 +415,6 @@ impl RaftWorker {
             peer.collect_ready(now, &self.shared, &self.others, &mut ready, &mut self.out);
             peer.note_log(&mut self.with_log);
             self.support.settle(now.monotonic, peer, &self.others, &self.shared);
-        }
-        proposed.publish();
-    }
-
-    /// Publishes the new state of the touched peers, gathers their reports to placement, and sets their timers. Each
-    /// peer gets one visit, as in [`RaftWorker::collect`]. Removed peers that have nothing under way end here.
-    fn publish(&mut self, now: Now, touched: &[RegionId]) {
-        let mut ended = Vec::new();
-        for region_id in touched {
-            let Some(peer) = self.peers.get_mut(region_id) else { continue };
             peer.publish(now.monotonic, |sent_at| self.lease_clock.lead_at(sent_at));
             if operation::can_end(peer) {
                 ended.push(*region_id);
@@ -432,6 +423,7 @@ impl RaftWorker {
             peer.report(now.monotonic, &mut self.leadership_changes);
             peer.schedule(peer.deadline(), &mut self.timers);
         }
+        proposed.publish();
         ended
             .into_iter()
             .for_each(|region_id| operation::end_peer(&mut self.host(), now.monotonic, region_id));

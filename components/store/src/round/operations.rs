@@ -11,14 +11,15 @@ use crate::{
     operation::{Host, Peers},
     peer::Peer,
     ports::LeadChanges,
-    replica::{Driven, PeerMap, PeerStart, RoundOutput},
+    region_map::RegionMap,
+    replica::{Driven, PeerStart, Replica, RoundOutput},
     shared::Shared,
 };
 
 /// The worker's peers, with everything that has to know when one begins or ends.
 struct HostedPeers<'a> {
     shared: &'a Shared,
-    peers: &'a mut PeerMap<Peer>,
+    peers: &'a mut RegionMap<Peer>,
     touched: &'a mut Vec<RegionId>,
     priority: i32,
     avoided: &'a Arc<AvoidedStores>,
@@ -77,7 +78,7 @@ impl Peers for HostedPeers<'_> {
     fn insert(&mut self, mut peer: Peer) {
         peer.group_mut().set_priority(self.priority);
         peer.avoid(self.avoided);
-        self.peers.insert(peer);
+        self.peers.insert(peer.region_id(), peer);
     }
 
     fn get(&self, region_id: &RegionId) -> Option<&Peer> {
