@@ -153,7 +153,11 @@ impl Options {
         options.set_blob_gc_force_threshold(1.0);
         // Without it, a compaction waits for the disk for each value that it moves.
         options.set_blob_compaction_readahead_size(128 << 10);
-        rocks::parse_options(options, &self.variant).map_err(|failure| error::of(DiskAction::Open, failure))
+        // The memtable gets its rows in key order. With a hint, the search for a row's place begins at the last row of its kind,
+        // and not at the top of the skip list.
+        let text =
+            format!("memtable_insert_with_hint_prefix_extractor=rocksdb.FixedPrefix.1;{}", self.variant);
+        rocks::parse_options(options, &text).map_err(|failure| error::of(DiskAction::Open, failure))
     }
 
     /// Returns the options for a second reader of the KV's files, which shares no cache with the engine.
