@@ -118,6 +118,18 @@ pub trait KvEngine: Send + Sync {
     /// Returns the present value of a key.
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>>;
 
+    /// Returns the present values of the first of these ascending keys: as many as cost less than a get for each, up to about
+    /// `bytes_max`. It ends before a key that cannot be read. Nobody may write these keys meanwhile.
+    fn get_neighbours(&self, keys: &[Vec<u8>], bytes_max: usize) -> Vec<Option<Bytes>> {
+        let mut bytes = 0;
+        let read = |key: &Vec<u8>| {
+            let value = (bytes < bytes_max).then(|| self.get(key).ok())??;
+            bytes += value.as_ref().map_or(0, Bytes::len);
+            Some(value)
+        };
+        keys.iter().map_while(read).collect()
+    }
+
     /// Returns the value of a key that would survive a crash at this moment.
     fn get_flushed(&self, key: &[u8]) -> Result<Option<Bytes>>;
 

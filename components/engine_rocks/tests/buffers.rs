@@ -1,6 +1,6 @@
 //! The buffers in front of the KV's memtable change nothing that a caller can see.
 
-use std::{ops::ControlFlow, thread};
+use std::{collections::BTreeSet, ops::ControlFlow, thread};
 
 use engine::{KvBatch, KvEngine, KvSnapshot, mem::MemDisk};
 use engine_rocks::{Options, RocksKv};
@@ -63,7 +63,34 @@ fn old_and_new_snapshots_show_the_same_as_those_of_the_engine_in_memory() {
         let [ours, expected] =
             [ours, expected].map(|snapshot| scan(&**snapshot, [&key, &end], is_reverse, limit));
         assert_eq!(ours, expected, "step {step}");
+        if step % 10 == 0 {
+            let keys = Vec::from_iter(BTreeSet::from_iter((0..=3 * limit).map(|_| random_key(random))));
+            let [ours, expected] =
+                [&kv, &*model].map(|kv: &dyn KvEngine| kv.get_neighbours(&keys, usize::MAX));
+            assert_eq!(ours, expected[..ours.len()], "step {step}");
+        }
     }
+}
+
+#[test]
+fn a_walk_answers_neighbours_and_ends_where_keys_lie_far_apart_or_its_bytes_are_spent() {
+    let folder = TempDir::new().unwrap();
+    let (kv, key) = (open(&folder), |number: u64| number.to_be_bytes().to_vec());
+    let mut batch = KvBatch::new();
+    (0..2_000).step_by(2).for_each(|number| batch.put(&[&key(number)], &[&[1; 10]]));
+    kv.write(&batch).and_then(|()| kv.flush()).unwrap();
+    let count = |first: u64, step: u64, bytes_max| {
+        kv.get_neighbours(&Vec::from_iter((0..20).map(|at| key(first + at * step))), bytes_max).len()
+    };
+    assert_eq!([count(0, 1, 1_000), count(0, 6, 1_000), count(1_990, 100, 1_000)], [20; 3]);
+    assert_eq!([count(0, 100, 1_000), count(0, 2, 50)], [1, 5]);
+
+    // Too many deleted rows end it too, which says nothing of the keys behind them.
+    batch.clear();
+    (2..1_900).step_by(2).for_each(|number| batch.delete(&[&key(number)]));
+    kv.write(&batch).and_then(|()| kv.flush()).unwrap();
+    let found = kv.get_neighbours(&[key(0), key(1_900)], 1_000);
+    assert!(found.iter().all(Option::is_some), "{found:?}");
 }
 
 /// Writes batches that each add a key, and count the keys in a row that all of them replace, like an apply state.

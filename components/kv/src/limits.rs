@@ -61,6 +61,12 @@ pub(crate) const TIMETABLE_KEY_OVERHEAD_BYTES: usize = 176;
 /// only keys, and each lock repeats the primary.
 pub const MOVED_BYTES_MAX: usize = 8 << 20;
 
+/// The least keys of a prewrite or a commit whose rows are read ahead. That costs a few gets if the keys lie far apart.
+pub(crate) const READ_AHEAD_KEYS_MIN: usize = 16;
+
+/// The bytes of one kind of rows that are read ahead. Gets read the others, one row at a time.
+pub(crate) const READ_AHEAD_BYTES_MAX: usize = 4 << 20;
+
 /// The longest value that stands in its lock or version. A longer one has a row of its own, which costs a read one more seek.
 pub const INLINE_VALUE_BYTES_MAX: usize = 1 << 10;
 

@@ -105,8 +105,17 @@ impl Round {
 
     /// Returns the value of an engine key after this round's writes.
     pub fn get(&mut self, engine: &dyn KvEngine, key: &[u8]) -> engine::Result<Option<Bytes>> {
+        self.get_above(key, || engine.get(key))
+    }
+
+    /// Returns the same, if `stored` returns the engine's value.
+    pub(crate) fn get_above(
+        &mut self,
+        key: &[u8],
+        stored: impl FnOnce() -> engine::Result<Option<Bytes>>,
+    ) -> engine::Result<Option<Bytes>> {
         match self.find(key) {
-            KeyState::Untouched => engine.get(key),
+            KeyState::Untouched => stored(),
             KeyState::Deleted => Ok(None),
             KeyState::Write(place) => {
                 let op =

@@ -23,6 +23,7 @@ use std::{
     thread::{self, JoinHandle},
 };
 
+use bytes::Bytes;
 use crossbeam_channel::{Receiver, Sender};
 use engine::{DiskAction, Error, KvBatch, KvOp, KvSnapshot, Result};
 use parking_lot::{Mutex, RwLock};
@@ -33,6 +34,7 @@ use super::{
     buffer::{Buffer, Written},
     empty::{EmptyRanges, Probe},
     layers::{Buffered, Ending, OwnedSnapshot, Purpose},
+    neighbours,
     reclaim::DeadBytes,
     snapshot::Snapshot,
     spans::Span,
@@ -251,6 +253,21 @@ impl Intake {
     pub(super) fn find(&self, key: &[u8]) -> Option<Written> {
         let Buffers { open, sealed } = self.buffers.lock().clone();
         [open, sealed].iter().find_map(|buffer| buffer.read().find(key, usize::MAX))
+    }
+
+    /// Reads like [`engine::KvEngine::get_neighbours`]. The buffers answer by their hash tables, because a scan would sort them.
+    pub(super) fn get_neighbours(&self, keys: &[Vec<u8>], bytes_max: usize) -> Vec<Option<Bytes>> {
+        // The buffers come first: a write that has left them is in the database.
+        let Buffers { open, sealed } = self.buffers.lock().clone();
+        let stored = neighbours::walk(&OwnedSnapshot::take(&self.database), keys, bytes_max);
+        let mut bytes = 0;
+        let newest = |(key, stored): (&Vec<u8>, Option<Bytes>)| {
+            let buffered = [&open, &sealed].iter().find_map(|buffer| buffer.read().find(key, usize::MAX));
+            let value = (bytes < bytes_max).then(|| buffered.unwrap_or(stored))?;
+            bytes += value.as_ref().map_or(0, Bytes::len);
+            Some(value)
+        };
+        keys.iter().zip(stored).map_while(newest).collect()
     }
 
     pub(super) fn size_bytes(&self) -> usize {

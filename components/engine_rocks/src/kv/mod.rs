@@ -11,6 +11,7 @@ mod empty;
 mod head;
 mod intake;
 mod layers;
+mod neighbours;
 mod reclaim;
 mod snapshot;
 mod spans;
@@ -187,6 +188,10 @@ impl KvEngine for RocksKv {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>> {
         self.health.check()?;
         self.intake.find(key).map_or_else(|| self.get_with(key, &self.read_options), Ok)
+    }
+
+    fn get_neighbours(&self, keys: &[Vec<u8>], bytes_max: usize) -> Vec<Option<Bytes>> {
+        self.health.check().map(|()| self.intake.get_neighbours(keys, bytes_max)).unwrap_or_default()
     }
 
     fn get_flushed(&self, key: &[u8]) -> Result<Option<Bytes>> {

@@ -113,3 +113,26 @@ fn a_prewrite_conflicts_with_a_deletion_that_its_own_entry_has_archived() {
     let entry = ["prewrite 15 b=1", "archive 30 a", "prewrite 15 a=1"].map(str::to_owned);
     assert_eq!(region.apply(&entry).batch().len(), region.apply(&entry[..2]).batch().len());
 }
+
+#[test]
+fn commands_whose_rows_are_read_ahead_see_the_engine_and_their_own_entry() {
+    let region = Region { engine: engine_with([]), version: 3 };
+    let all = |value: &str| Vec::from_iter(('a'..='z').rev().map(|key| format!("{key}={value}"))).join(" ");
+    let writes = |lines: &[String]| region.apply(lines).batch().len();
+    // The engine has neither the locks that the commit ends, nor the versions that the last prewrite conflicts with.
+    let entry = [
+        format!("prewrite 10 {}", all("1")),
+        format!("commit 10 {} at=20", all("1")),
+        format!("prewrite 15 {}", all("2")),
+    ];
+    assert_eq!([writes(&entry[..2]), writes(&entry)], [3 * 26; 2]);
+    region.engine.write(region.apply(&entry).batch()).unwrap();
+    assert_eq!(region.read("scan 30 ..").0.matches("=1").count(), 26);
+
+    let prewrite = |start_ts: u64| writes(&[format!("prewrite {start_ts} {}", all("3"))]);
+    assert_eq!([prewrite(15), prewrite(30)], [0, 26], "a newer version");
+    region.write("rollback 30 m".to_owned());
+    assert_eq!([prewrite(30), prewrite(31)], [0, 26], "a status record");
+    region.write("prewrite 40 m=4".to_owned());
+    assert_eq!(prewrite(41), 0, "a lock");
+}

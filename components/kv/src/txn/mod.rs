@@ -94,6 +94,9 @@ impl<'a> Handler<'a> for Step<'a> {
         if let Some(start_ts) = self.0.locking_ts() {
             rows.check_above_safe_point(start_ts, |range| self.0.keys().any(|key| range.contains_key(key)))?;
         }
+        if matches!(self.0, TxnCommand::Prewrite(_) | TxnCommand::Commit(_)) {
+            rows.read_ahead(self.0);
+        }
         let outcome = match self.0 {
             TxnCommand::Prewrite(request) => prewrite::apply(request, scope.min_commit_ts, &mut rows)?,
             TxnCommand::Commit(request) => finish::commit(request, &mut rows)?,

@@ -1,12 +1,13 @@
 //! The rows of transactions as one command sees and changes them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 
 use bytes::Bytes;
 use engine::{KvBatch, KvEngine};
+use foldhash::fast::RandomState;
 use types::{
     KeyRange, RegionId,
-    txn::{LockKind, Timestamp},
+    txn::{LockKind, Timestamp, TxnCommand},
 };
 
 use super::{
@@ -17,7 +18,7 @@ use crate::{
     Error, Result, Round,
     command::Scope,
     keys::{self, FIXED_LEN, TxnRow},
-    limits::{INLINE_VALUE_BYTES_MAX, MOVED_BYTES_MAX},
+    limits::{INLINE_VALUE_BYTES_MAX, MOVED_BYTES_MAX, READ_AHEAD_BYTES_MAX, READ_AHEAD_KEYS_MIN},
     round::Commit,
     value::Malformed,
 };
@@ -32,6 +33,8 @@ pub(super) struct Rows<'a> {
     pub(super) has_heads: bool,
     /// The new value of each engine key, in two parts. A key that the command repeats takes its memory once.
     changes: BTreeMap<Vec<u8>, Option<(Vec<u8>, Bytes)>>,
+    /// The engine's rows that were [read ahead](Rows::read_ahead), by their keys.
+    ahead: HashMap<Vec<u8>, Option<Bytes>, RandomState>,
     /// Version 2 counts only the values that commits move.
     moved_bytes: usize,
     /// Those of keys in a feed.
@@ -63,8 +66,27 @@ impl<'a> Rows<'a> {
             round,
             has_heads,
             changes: BTreeMap::new(),
+            ahead: HashMap::default(),
             moved_bytes: 0,
             commits: Vec::new(),
+        }
+    }
+
+    /// Reads the rows that a prewrite or a commit of many keys will ask for, as far as the engine can do that together. Neither
+    /// command writes to the engine, so these rows stay what a get would return.
+    pub(super) fn read_ahead(&mut self, command: &TxnCommand) {
+        if command.keys().nth(READ_AHEAD_KEYS_MIN - 1).is_none() {
+            return;
+        }
+        let record_ts = command.locking_ts().filter(|start_ts| self.known().may_have_record(*start_ts));
+        let records = record_ts.map(|start_ts| (TxnRow::Mark, Some(start_ts)));
+        for (kind, ts) in [(TxnRow::Lock, None), (TxnRow::Newest, None)].into_iter().chain(records) {
+            let engine_key = |key: &Bytes| ts.map_or_else(|| kind.key(key), |ts| kind.key_at(key, ts));
+            let mut keys = Vec::from_iter(command.keys().map(engine_key));
+            keys.sort_unstable();
+            keys.dedup();
+            let rows = self.engine.get_neighbours(&keys, READ_AHEAD_BYTES_MAX);
+            self.ahead.extend(keys.into_iter().zip(rows));
         }
     }
 
@@ -378,7 +400,8 @@ impl<'a> Rows<'a> {
     ) -> Result<Option<T>> {
         let mut engine_key = std::mem::take(&mut self.round.key);
         kind.put_key(key, ts, &mut engine_key);
-        let row = self.round.get(self.engine, &engine_key)?.map(decode).transpose();
+        let stored = || self.ahead.remove(&engine_key).map_or_else(|| self.engine.get(&engine_key), Ok);
+        let row = self.round.get_above(&engine_key, stored)?.map(decode).transpose();
         self.round.key = engine_key;
         row.map_err(|malformed| Error::corruption(self.region_id, key, malformed))
     }
