@@ -86,6 +86,27 @@ fn a_deleted_range_leaves_the_disk_after_a_restart_too() {
     });
 }
 
+#[test]
+fn a_file_that_fills_a_deleted_range_again_is_not_rewritten() {
+    let folder = tempfile::tempdir().unwrap();
+    let variant = "level0_file_num_compaction_trigger=2".to_owned();
+    let options = Options { variant, blob_bytes_min: IN_TABLES, ..Options::default() };
+    let kv = RocksKv::open(folder.path(), &options).unwrap();
+    let peak_bytes = fill(&kv, VALUE_BYTES);
+    // The second table begins RocksDB's own compaction.
+    kv.write(&range_deletion(0..PAIR_COUNT)).and_then(|()| kv.flush()).unwrap();
+    assert_shrinks(&kv, peak_bytes, 0);
+
+    let pairs =
+        Vec::from_iter((0..PAIR_COUNT).map(|number| (key(number).to_vec().into(), "restored".into())));
+    kv.stage_create("file").and_then(|()| kv.stage_append("file", &pairs)).unwrap();
+    kv.stage_sync("file").and_then(|()| kv.ingest(&["file".to_owned()])).unwrap();
+    let before = kv.stats().written.compaction_bytes;
+    kv.reclaim(Reclaim::All);
+    eventually("the end of the pass", || !kv.stats().is_reclaiming);
+    assert_eq!(kv.stats().written.compaction_bytes, before);
+}
+
 fn delete(kv: &RocksKv, numbers: impl Iterator<Item = u64>) {
     let mut batch = KvBatch::new();
     numbers.for_each(|number| batch.delete(&[&key(number)]));

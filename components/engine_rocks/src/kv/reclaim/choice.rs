@@ -78,7 +78,11 @@ impl Work {
     /// Returns the pieces that end behind `from` and call for a compaction.
     pub(super) fn find_due(&self, from: &[u8], effort: Effort, scope: Scope) -> Vec<Piece> {
         let Database { db, files, .. } = &*self.database;
+        let flushed = self.intake.flushed_sequence.load(Relaxed);
         let (mut pieces, top_bytes) = self.pieces_behind(from, effort);
+        // RocksDB's own compactions may have met a deleted range, and a restore may have filled it again since.
+        let clean = pieces.iter().filter(|piece| !piece.may_hold_dead);
+        clean.for_each(|piece| self.intake.dead.forget_ranges(&piece.span, flushed));
         let ranges = if scope.has_ranges { self.intake.dead.ranges.lock().clone() } else { Spans::default() };
         let is_top_heavy =
             top_bytes as f64 > TOP_SHARE_MAX * files.spare_bytes(db) as f64 && !files.allow_compactions(db);

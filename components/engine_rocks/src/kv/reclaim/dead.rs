@@ -161,6 +161,14 @@ impl DeadBytes {
         self.estimates.lock().retain(|it| !span.contains(&it.key) || *it.sequences.end() > sequence);
     }
 
+    /// Forgets the deleted ranges in a span, unless one has come after a sequence number.
+    pub(super) fn forget_ranges(&self, span: &Span, sequence: u64) {
+        let mut ranges = self.ranges.lock();
+        if self.ranges_sequence.load(Relaxed) <= sequence {
+            ranges.remove(&span.start, &span.end);
+        }
+    }
+
     /// Writes the files that have changed. After a failure, the next call tries again.
     pub(in crate::kv) fn save(&self) {
         let (mut saved, mut ranges, mut estimates) = (self.saved.lock(), Vec::new(), Vec::new());

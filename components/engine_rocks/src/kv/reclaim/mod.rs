@@ -270,9 +270,7 @@ impl Work {
         let sequence = db.latest_sequence_number().min(oldest_snapshot(db));
         let ranges = Vec::from_iter(dead.ranges.lock().overlapping(&span.start, &span.end).cloned());
         // They go first, so that a range that is deleted meanwhile stays.
-        if dead.ranges_sequence.load(Relaxed) <= sequence {
-            dead.ranges.lock().remove(&span.start, &span.end);
-        }
+        dead.forget_ranges(span, sequence);
         let mut options = CompactOptions::default();
         // So it needs neither a thread nor room on the disk beyond those of ordinary compactions.
         options.set_exclusive_manual_compaction(true);
