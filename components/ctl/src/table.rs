@@ -1,6 +1,6 @@
 //! Tables, and the flags that choose their columns and order.
 
-use std::{fmt, time::Duration};
+use std::{fmt, iter::repeat_n, time::Duration};
 
 use crate::{Code, Failure, Result, moment::Moment, units};
 
@@ -101,22 +101,26 @@ impl Table {
             .iter()
             .filter_map(|at| rows().map(|row| row[*at].text.chars().count().max(1)).max())
             .collect();
-        let line = |row: &Vec<Cell>| {
-            let cells = places.iter().zip(&widths).map(|(at, width)| {
+        let mut lines = String::new();
+        for (number, row) in rows().enumerate() {
+            lines.extend((number > 0).then_some('\n'));
+            let start = lines.len();
+            // The spaces before the next text. Those behind the last one are left out.
+            let mut gap_len = 0;
+            for (at, width) in places.iter().zip(&widths) {
                 // A script counts the fields of a line, so only the last one may be blank, and one of a column without a name.
                 let may_be_blank = places.last() == Some(at) || self.columns[*at].name().is_empty();
                 let is_gap = row[*at].text.is_empty() && !may_be_blank;
                 let text = if is_gap { "-" } else { &row[*at].text };
-                let gap = " ".repeat(width - text.chars().count());
-                if matches!(self.columns[*at], Column::Right(_)) {
-                    gap + text
-                } else {
-                    format!("{text}{gap}")
-                }
-            });
-            cells.collect::<Vec<_>>().join("  ").trim_end().to_owned()
-        };
-        rows().map(line).collect::<Vec<_>>().join("\n")
+                let padding = width - text.chars().count();
+                let before = if matches!(self.columns[*at], Column::Right(_)) { padding } else { 0 };
+                lines.extend(repeat_n(' ', gap_len + before));
+                lines += text;
+                gap_len = padding - before + 2;
+            }
+            lines.truncate(start + lines[start..].trim_end().len());
+        }
+        lines
     }
 }
 

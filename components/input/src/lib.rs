@@ -14,7 +14,7 @@ mod text;
 
 pub use self::{
     amount::{count, duration, in_seconds, size},
-    escape::{escaped, escaped_json, escaped_lines, is_control},
+    escape::{escaped, escaped_json, escaped_lines, is_control, unusual_characters},
     list::{Address, addresses, items},
     text::{TextReader, text},
 };
