@@ -88,8 +88,7 @@ impl<R: Read> Lines<R> {
         let mut line = String::new();
         while line.len() < ROW_BYTES_MAX && !line.ends_with(['\r', '\n']) {
             let Some(rest) = self.rest()? else { break };
-            let len =
-                rest.bytes().position(|byte| matches!(byte, b'\r' | b'\n')).map_or(rest.len(), |at| at + 1);
+            let len = memchr::memchr2(b'\r', b'\n', rest.as_bytes()).map_or(rest.len(), |at| at + 1);
             line.push_str(&rest[..len]);
             self.read_len += len;
         }

@@ -152,7 +152,7 @@ impl CsvReader {
         let starts = [0].into_iter().chain(self.ends.iter().copied());
         let texts = starts
             .zip(&self.ends[..count])
-            .map(|(start, end)| String::from_utf8_lossy(&bytes[start..*end]).into_owned());
+            .map(|(start, end)| str::from_utf8(&bytes[start..*end]).expect("cells end at ASCII").to_owned());
         self.spelled(&text, texts)
             .ok_or_else(|| flaw("a quote is out of place: quote the whole cell, and double each quote in it"))
     }

@@ -78,8 +78,9 @@ impl CsvReader {
         let filled = || cells.iter().filter(|cell| !cell.is_empty());
         let Some(first) = filled().next() else { return Ok(false) };
         let is_named = |place| filled().any(|cell| find_place(&cell.text) == Some(place));
+        // From the end, because a long value is no name at first sight.
         let is_header =
-            filled().all(|cell| find_place(&cell.text).is_some()) && is_named(KEY) && is_named(VALUE);
+            filled().rev().all(|cell| find_place(&cell.text).is_some()) && is_named(KEY) && is_named(VALUE);
         let is_same =
             || cells.iter().map(|cell| find_place(&cell.text)).eq(self.header.columns.iter().copied());
         let is_rule = filled().all(|cell| cell.text.chars().all(|letter| "-=+: ─┼".contains(letter)))
@@ -195,18 +196,21 @@ impl Cell {
         let text = self.text.as_str();
         let is_enclosed =
             |(open, close): &(&str, &str)| text.strip_prefix(open).is_some_and(|rest| rest.ends_with(close));
+        let has_unusual =
+            |is_meant: fn(char) -> bool| input::unusual_characters(text).any(|(_, it)| is_meant(it));
         Some(match () {
             () if self.is_quoted => return None,
             () if text.trim() != text => "has a space at an end, which may be padding",
-            () if text.contains(|letter: char| letter.is_control() && letter != '\t') => {
-                "has a control character"
-            }
+            () if has_unusual(|letter| letter.is_control() && letter != '\t') => "has a control character",
             () if is_exported => return None,
             () if text.trim_matches(is_blank) != text => "has an invisible mark at an end",
-            () if text.contains(char::REPLACEMENT_CHARACTER) => "has lost a character in a conversion",
+            () if has_unusual(|letter| letter == char::REPLACEMENT_CHARACTER) => {
+                "has lost a character in a conversion"
+            }
             () if NULLS.contains(&text) => "may stand for a missing one",
             () if is_error(text) => "is the error of a spreadsheet",
-            () if (text.contains("E+") || text.contains("e+"))
+            () if text.contains('+')
+                && (text.contains("E+") || text.contains("e+"))
                 && text.replace(',', ".").parse::<f64>().is_ok() =>
             {
                 "may be a number that a spreadsheet has rounded"
@@ -241,8 +245,10 @@ impl Cell {
 
 /// Returns whether a text is the count with which a database shell ends: `(2 rows)`, or `2 rows selected.`
 fn is_footer(text: &str) -> bool {
-    let mut words = text.trim_start_matches('(').split([' ', '(', ')']);
-    words.next().is_some_and(|count| count.parse::<u64>().is_ok())
+    let text = text.trim_start_matches('(');
+    let mut words = text.split([' ', '(', ')']);
+    text.starts_with(|letter: char| letter.is_ascii_digit() || letter == '+')
+        && words.next().is_some_and(|count| count.parse::<u64>().is_ok())
         && matches!(words.next(), Some("row" | "rows"))
 }
 
