@@ -126,6 +126,8 @@ pub const RESOLVED_TXNS_MAX: usize = 16;
 
 /// The transactions that one request of many keys has under way.
 pub const PLAIN_TXNS_MAX: usize = 8;
+/// The keys that the deletion of a range finds at a time. They fill those transactions.
+pub(crate) const DELETED_KEYS_MAX: u32 = 8 * PAIRS_MAX;
 
 /// The most keys that name another one as their primary, on the way to the one that decides. Only a faulty client has any.
 pub(crate) const PRIMARY_HOPS_MAX: usize = 8;

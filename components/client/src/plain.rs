@@ -12,7 +12,7 @@ use crate::{
         work::{behind, keep_last},
     },
     limits::{
-        BATCH_BYTES_MAX, BATCH_KEYS_MAX, CALL_TIME_MAX, LOAD_BYTES_MAX, LOAD_TXN_KEYS_MAX, PAIRS_MAX,
+        BATCH_BYTES_MAX, BATCH_KEYS_MAX, CALL_TIME_MAX, DELETED_KEYS_MAX, LOAD_BYTES_MAX, LOAD_TXN_KEYS_MAX,
         PLAIN_TXNS_MAX,
     },
 };
@@ -95,7 +95,8 @@ impl Client {
         let mut has_deleted = false;
         loop {
             let deleted = async {
-                let keys = self.begin_transaction(options).await?.scan_keys(range.clone(), PAIRS_MAX).await?;
+                let keys =
+                    self.begin_transaction(options).await?.scan_keys(range.clone(), DELETED_KEYS_MAX).await?;
                 let last = keys.last().cloned();
                 self.change(keys.into_iter().map(|key| (key, None)).collect(), options).await?;
                 Ok(last)
