@@ -43,6 +43,9 @@ const COMMANDS: [&str; 14] = [
     "key import shuffled.csv",
 ];
 
+/// The exit code of a check that has findings.
+const ATTENTION: i32 = 11;
+
 /// The steps that are no commands.
 const SPLIT: &str = "split into the regions";
 const RESTART: &str = "start all stores after `kill -9`";
@@ -98,8 +101,10 @@ async fn time_all(keys: KeyMode, (key_count, region_count): (usize, usize)) -> R
 }
 
 async fn time(cluster: &Cluster, line: &str) -> Result<Duration> {
+    // Only its findings say why a check has failed.
+    let output = if line == "check" { Stdio::inherit() } else { Stdio::null() };
     let mut command = Verb::command()?;
-    command.args(line.split(' ')).current_dir(cluster.folder()).stdout(Stdio::null()).stderr(Stdio::piped());
+    command.args(line.split(' ')).current_dir(cluster.folder()).stdout(output).stderr(Stdio::piped());
     command.env("SHEAF_CLUSTER", cluster.addresses().join(","));
     if ["import", "put", "delete", "restore"].iter().any(|verb| line.contains(verb)) {
         command.arg("--yes");
@@ -107,9 +112,11 @@ async fn time(cluster: &Cluster, line: &str) -> Result<Duration> {
     let (before, began) = (cpu_time_when_still(cluster).await?, Instant::now());
     let (ended, time) = (command.spawn()?.wait_with_output().await?, began.elapsed());
     // A check may have findings, such as the uneven leaders of new regions.
+    let has_findings = line == "check" && ended.status.code() == Some(ATTENTION);
     ensure!(
-        ended.status.success() || line == "check",
-        "sheaf {line}: {}",
+        ended.status.success() || has_findings,
+        "sheaf {line} has ended with {}: {}",
+        ended.status,
         String::from_utf8_lossy(&ended.stderr)
     );
     println!(
