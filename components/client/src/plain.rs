@@ -13,7 +13,7 @@ use crate::{
     },
     limits::{
         BATCH_BYTES_MAX, BATCH_KEYS_MAX, CALL_TIME_MAX, DELETED_KEYS_MAX, LOAD_BYTES_MAX, LOAD_TXN_KEYS_MAX,
-        PLAIN_TXNS_MAX,
+        PAIRS_MAX, PLAIN_TXNS_MAX,
     },
 };
 
@@ -94,9 +94,10 @@ impl Client {
         self.driver.record_deletion(&range).await?;
         let mut has_deleted = false;
         loop {
+            // The first page is one transaction, so that its refusal can say that nothing was deleted.
+            let limit = if has_deleted { DELETED_KEYS_MAX } else { PAIRS_MAX };
             let deleted = async {
-                let keys =
-                    self.begin_transaction(options).await?.scan_keys(range.clone(), DELETED_KEYS_MAX).await?;
+                let keys = self.begin_transaction(options).await?.scan_keys(range.clone(), limit).await?;
                 let last = keys.last().cloned();
                 self.change(keys.into_iter().map(|key| (key, None)).collect(), options).await?;
                 Ok(last)

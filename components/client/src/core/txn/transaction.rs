@@ -369,7 +369,14 @@ impl<C: Cluster> Transaction<C> {
                 (None, false) => region.end_key,
             };
             let is_over = bound.is_empty();
-            pairs.extend(self.settle(page).await?);
+            // A key behind a lock has come with its value, and a slice of that answer would keep all of it in memory.
+            pairs.extend(self.settle(page).await?.into_iter().map(|(key, value)| {
+                if is_key_only && !value.is_empty() {
+                    (Bytes::copy_from_slice(&key), Bytes::new())
+                } else {
+                    (key, value)
+                }
+            }));
             if is_over {
                 break;
             }
@@ -397,6 +404,59 @@ impl<C: Cluster> Drop for Transaction<C> {
                 start_ts: self.start_ts,
                 for_update_ts,
             }));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt;
+    use types::{
+        Answer, Outcome,
+        txn::{Lock, Status},
+    };
+
+    use super::*;
+    use crate::core::{
+        Reply, Work,
+        txn::{TxnWork, fake::Fake},
+    };
+
+    /// A cluster with one key, which has the lock of a committed transaction.
+    struct LeftLock;
+
+    impl Fake for LeftLock {
+        fn latest_ts(&self) -> Timestamp {
+            Timestamp(20)
+        }
+
+        fn answer(&self, work: Work) -> crate::Result<Reply> {
+            let key = encode_key(b"k");
+            let lock = Lock { key: key.clone(), primary: encode_key(b"p"), ..Lock::default() };
+            let found = |state| Reply::Read(Answer::Txn(TxnAnswer::Pairs(vec![(key, state)])));
+            let written = |outcome| Reply::Written(Outcome::Txn(Box::new(outcome)));
+            let Work::Txn(work) = work else { panic!("{work:?}") };
+            let reply = match work {
+                TxnWork::Read(query) if matches!(*query, TxnQuery::Scan(_)) => {
+                    found(KeyState::Locked(Box::new(lock)))
+                }
+                TxnWork::Read(_) => found(KeyState::Value { value: "v".into(), commit_ts: Timestamp::ZERO }),
+                TxnWork::Write(command) if matches!(*command, TxnCommand::CheckStatus(_)) => {
+                    written(TxnOutcome::Status(Status::Committed(Timestamp(10))))
+                }
+                TxnWork::Write(_) => written(TxnOutcome::Done),
+            };
+            Ok(Reply::Parts(vec![(KeyRange::ALL, reply)]))
+        }
+    }
+
+    #[test]
+    fn a_scan_of_keys_keeps_no_value_that_it_has_read_behind_a_lock() {
+        for (is_key_only, value) in [(false, "v"), (true, "")] {
+            let mut txn =
+                Transaction::begin(LeftLock, TxnOptions::default()).now_or_never().unwrap().unwrap();
+            let scan = Scan { range: KeyRange::ALL, limit: 9, is_key_only, is_reverse: false };
+            assert_eq!(txn.scan_with(scan).now_or_never().unwrap().unwrap(), [("k".into(), value.into())]);
         }
     }
 }
