@@ -58,7 +58,8 @@ impl OwnStore for Process {
     }
 
     fn settings_if_leading(&self) -> Option<ClusterSettings> {
-        self.running.leads_placement().then(|| self.settings.borrow().clone())
+        (self.running.leads_placement() && self.running.store.check_time_for_timestamps().is_ok())
+            .then(|| self.settings.borrow().clone())
     }
 
     async fn move_safe_points(&self, txn: Timestamp, gc: Timestamp) -> Result<SafePoints, Failure> {

@@ -211,9 +211,10 @@ impl PlacementWorker {
 
     fn on_request(&mut self, now: Now, caller: Caller, message: Message) {
         match message {
-            Message::ToLeader(Request::Call(LeaderCall::AllocateTimestamps(_)))
-                if let Err(error) = self.store.check_time_for_timestamps() =>
-            {
+            // Neither timestamps nor safe points ever go back.
+            Message::ToLeader(Request::Call(
+                LeaderCall::AllocateTimestamps(_) | LeaderCall::MoveSafePoints(_),
+            )) if let Err(error) = self.store.check_time_for_timestamps() => {
                 self.respond(now, caller, Response::Failed(Error::Busy { reason: error.to_string() }));
             }
             Message::ToLeader(request) => self.placement_leader.on_request(now, caller, request),

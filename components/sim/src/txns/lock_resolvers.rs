@@ -144,7 +144,7 @@ impl OwnStore for Process {
     fn settings_if_leading(&self) -> Option<ClusterSettings> {
         self.store
             .region(RegionId::PLACEMENT)
-            .filter(crate::status::is_leader)
+            .filter(|group| crate::status::is_leader(group) && self.store.check_time_for_timestamps().is_ok())
             .map(|_| self.settings.lock().clone())
     }
 

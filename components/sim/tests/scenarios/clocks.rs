@@ -1,6 +1,8 @@
 //! Stores that disagree about time: in their timeouts, in their wall clocks, and after a pause.
 
+use placement::MoveSafePoints;
 use sim::world::{Clocks, Moment};
+use types::{WallTime, txn::Timestamp};
 
 use super::*;
 
@@ -85,6 +87,39 @@ fn values_expire_on_time_after_all_clocks_have_leapt() -> Result<(), Violation> 
         let written = (began, scene.world.now());
         check_expiry(&mut scene, &[short], written, Duration::from_secs(9))?;
     }
+    Ok(())
+}
+
+/// A store may lead placement again before others have corrected the clock with which it has started. A safe point never falls, so
+/// one in the future would refuse every transaction until that time has come.
+#[test]
+fn a_placement_leader_that_starts_with_a_wrong_clock_moves_no_safe_point() -> Result<(), Violation> {
+    let mut early_count = 0;
+    for seed in SEEDS {
+        let mut scene = begin(seed)?;
+        let host = leader(&scene, RegionId::PLACEMENT).expect("placement is led");
+        let tomorrow = WallTime(scene.world.now().wall().0 + LEAP_MS.unsigned_abs() / 2);
+        let request = MoveSafePoints { txn: Timestamp::at(tomorrow), ..MoveSafePoints::default() };
+        // One other store misses an entry, and the second stops, so only this one can be elected.
+        let others = Vec::from_iter(scene.world.hosts().filter(|other| *other != host));
+        set_cut_off(&mut scene, others[0], true);
+        let write = MoveSafePoints { txn: Timestamp(1), ..MoveSafePoints::default() };
+        scene.call(host, CallBody::Placement(write.into()), Duration::from_secs(1))?;
+        scene.world.crash(others[1], Duration::from_secs(5));
+        scene.world.clock(host).jump_wall(LEAP_MS);
+        scene.world.crash(host, Duration::from_millis(20));
+        set_cut_off(&mut scene, others[0], false);
+        let restarted = scene.world.now();
+        pass(&mut scene, Duration::from_millis(100))?;
+        reach(&mut scene, 10, |scene| leader(scene, RegionId::PLACEMENT) == Some(host))?;
+        // Other stores correct the clock after a second.
+        early_count += usize::from(scene.world.now().since(restarted) < Duration::from_millis(900));
+        let answer = scene.call(host, CallBody::Placement(request.into()), Duration::from_secs(10))?;
+        let Some(AnswerBody::Placement(answer)) = answer else { panic!("seed {seed}: no answer") };
+        let refusal = answer.expect_err("a safe point in the future is refused").to_string();
+        assert!(refusal.contains("in the future"), "seed {seed}: {refusal}");
+    }
+    assert!(early_count > 0, "no store has led placement while it doubted its clock");
     Ok(())
 }
 

@@ -64,7 +64,8 @@ pub trait OwnStore {
         range: KeyRange,
     ) -> impl Future<Output = Result<(Vec<Lock>, Option<KeyRange>), Failure>>;
 
-    /// Returns the cluster's settings if the store leads placement.
+    /// Returns the cluster's settings if the store leads placement, and other stores have checked its clock. A safe point that
+    /// came from a wrong one would never fall again.
     fn settings_if_leading(&self) -> Option<ClusterSettings>;
 
     /// Raises the safe points. Zero leaves one as it is.
