@@ -19,7 +19,7 @@ use crate::{
 
 /// The tables of `make bench-alone`. The others take much longer.
 const USUAL: [&str; 5] = ["faults", "transactions", "operations", "backups", "watches"];
-const LONG: [&str; 2] = ["regions", "scale"];
+const LONG: [&str; 3] = ["regions", "bulk", "scale"];
 
 const FAULTS_FLAGS: &str = "put --keys 100k --rate 3k --warmup 2s --duration 10s";
 const FAULTS: [(&str, &str); 6] = [
@@ -43,7 +43,7 @@ const TRANSACTIONS: [&str; 6] = [
 
 const OPERATIONS: [&str; 3] = ["restart --runs 1", "presplit --runs 1", "idle --seconds 20"];
 const WATCHES: [&str; 2] = ["watch --turns 1", "watch --turns 1 --regions 1000"];
-const SCALE: [&str; 5] = ["moving", "steady --keys 300000 --rounds 3", "steady", "backup", "stores"];
+const BULK: [&str; 4] = ["moving", "steady --keys 300000 --rounds 3", "steady", "backup"];
 
 #[derive(clap::Args)]
 pub(crate) struct Options {
@@ -58,7 +58,7 @@ pub(crate) struct Options {
 pub(crate) async fn measure(Options { tables, page }: &Options) -> Result<()> {
     for name in tables {
         tests::results::check_place(page, name)?;
-        let run_count = if name == "scale" { 1 } else { RUN_COUNT };
+        let run_count = if ["bulk", "scale"].contains(&name.as_str()) { 1 } else { RUN_COUNT };
         let of_verbs =
             async |lines| anyhow::Ok(("measure …".to_owned(), operations(lines, run_count).await?));
         let (command, table) = match name.as_str() {
@@ -69,7 +69,8 @@ pub(crate) async fn measure(Options { tables, page }: &Options) -> Result<()> {
             "transactions" => (format!("sheaf bench … {TRANSACTIONS_FLAGS}"), transactions().await?),
             "operations" => of_verbs(&OPERATIONS[..]).await?,
             "watches" => of_verbs(&WATCHES).await?,
-            "scale" => of_verbs(&SCALE).await?,
+            "bulk" => of_verbs(&BULK).await?,
+            "scale" => of_verbs(&["stores"]).await?,
             _ => of_verbs(&["cuts"]).await?,
         };
         let origin = Origin { run_count, ..systems::own_origin(command).await? };
