@@ -3,7 +3,6 @@
 use std::fs;
 
 use anyhow::{Context, Result, ensure};
-use client::core::RetryPolicy;
 use futures::future::join_all;
 use proto::{
     kvrpcpb::{KeyRange, RawBatchScanRequest},
@@ -112,8 +111,7 @@ async fn a_store_stays_within_its_container_while_it_catches_up_fills_its_cache_
         let container = Container::new(mebibytes << 20, *cores)?;
         let mut cluster = Cluster::start(container.options()).await?;
         cluster.settle(3).await?;
-        // It outlasts the elections after each kill, also on a busy machine.
-        let client = cluster.client_with(RetryPolicy { backoffs_max: 40, ..Default::default() }).await?;
+        let client = cluster.client().await?;
         client.batch_put((0..7_000).map(|number| (format!("a{number:04}"), ""))).await?;
         client.split((0..16).map(|part| format!("key-{part:02}"))).await?;
         cluster.whole(3).await?;
