@@ -31,7 +31,7 @@ pub(crate) struct Host<'a, P> {
 pub(crate) trait Peers {
     type Peer: Context;
     /// Makes a peer, which does nothing until it is inserted.
-    fn create(now: Instant, start: PeerStart) -> Self::Peer;
+    fn create(&self, now: Instant, start: PeerStart) -> Self::Peer;
     fn insert(&mut self, peer: Self::Peer);
     fn get(&self, region_id: &RegionId) -> Option<&Self::Peer>;
     fn get_mut(&mut self, region_id: &RegionId) -> Option<&mut Self::Peer>;
@@ -82,7 +82,7 @@ impl<P: Peers> Host<'_, P> {
     }
 
     pub(super) fn start_peer(&mut self, now: Instant, start: PeerStart) {
-        self.add_peer(P::create(now, start));
+        self.add_peer(self.peers.create(now, start));
     }
 
     pub(super) fn with_peer(

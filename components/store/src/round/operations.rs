@@ -1,12 +1,12 @@
 //! The part of a raft worker that [operations](crate::operation) get.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::collections::BTreeMap;
 
 use types::{Instant, PeerId, RegionId};
 
-use super::{RaftWorker, ReportedLeader, disputes::Disputes};
+use super::{RaftWorker, ReportedLeader, disputes::Disputes, other_stores::suspect_leader_on};
 use crate::{
-    health::state::other_stores::AvoidedStores,
+    health::state::other_stores::OtherStores,
     lease::Support,
     operation::{Host, Peers},
     peer::Peer,
@@ -22,7 +22,7 @@ struct HostedPeers<'a> {
     peers: &'a mut RegionMap<Peer>,
     touched: &'a mut Vec<RegionId>,
     priority: i32,
-    avoided: &'a Arc<AvoidedStores>,
+    others: &'a OtherStores,
     support: &'a mut Support,
     disputes: &'a mut Disputes,
     leadership_changes: &'a mut LeadChanges,
@@ -41,13 +41,13 @@ impl RaftWorker {
             placement_leader,
             ..
         } = self;
-        let (priority, avoided) = (self.hand_over.priority(), &self.others.avoided);
+        let (priority, others) = (self.hand_over.priority(), &self.others);
         let peers = HostedPeers {
             shared,
             peers,
             touched,
             priority,
-            avoided,
+            others,
             support,
             disputes,
             leadership_changes,
@@ -71,13 +71,15 @@ impl RaftWorker {
 impl Peers for HostedPeers<'_> {
     type Peer = Peer;
 
-    fn create(now: Instant, start: PeerStart) -> Peer {
-        Peer::new(now, start)
+    fn create(&self, now: Instant, start: PeerStart) -> Peer {
+        let mut peer = Peer::new(now, start);
+        suspect_leader_on(&mut peer, now, |store| self.others.health_of(store).is_suspected);
+        peer
     }
 
     fn insert(&mut self, mut peer: Peer) {
         peer.group_mut().set_priority(self.priority);
-        peer.avoid(self.avoided);
+        peer.avoid(&self.others.avoided);
         self.peers.insert(peer.region_id(), peer);
     }
 

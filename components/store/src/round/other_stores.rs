@@ -8,6 +8,7 @@ use super::{RaftWorker, scope};
 use crate::{
     health::state::{fitness::Reason, other::OtherHealth, other_stores::AvoidedStores},
     lease,
+    peer::Peer,
     replica::{Driven, Replica},
 };
 
@@ -51,13 +52,21 @@ impl RaftWorker {
 
     /// Lets the regions elect other leaders whose leaders were on a store that is down or has restarted.
     fn suspect_leaders(&mut self, now: Instant, store: StoreId) {
-        scope!(self).for_each_peer(|peer| {
-            let is_led_there =
-                !peer.is_leader() && peer.leader_identity().is_some_and(|leader| leader.store_id == store);
-            if is_led_there {
-                peer.group_mut().suspect_leader(now);
-            }
-            is_led_there
-        });
+        scope!(self).for_each_peer(|peer| suspect_leader_on(peer, now, |it| it == store));
     }
+}
+
+/// Hastens the election of a peer that waits for a leader on a store that is down, and returns whether it has. A leader that
+/// has not spoken yet is known by the peer's vote: the first one of a split's child, or the winner of an election.
+pub(super) fn suspect_leader_on(
+    peer: &mut Peer,
+    now: Instant,
+    is_down: impl FnOnce(StoreId) -> bool,
+) -> bool {
+    let awaited = peer.group().leader().or_else(|| peer.group().hard_state().vote);
+    let is_led_there = awaited.and_then(|id| peer.find_store(id)).is_some_and(is_down);
+    if is_led_there {
+        peer.group_mut().suspect_leader(now);
+    }
+    is_led_there
 }

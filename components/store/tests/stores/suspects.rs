@@ -1,14 +1,15 @@
-//! No leadership goes to a store that cannot answer. A transfer to it would stop the region's writes for an election
-//! timeout.
+//! No leadership goes to a store that cannot answer, and no region waits for one. Either would stop the region's writes for an
+//! election timeout.
 
 use std::time::Duration;
 
-use store::Error;
-use types::{Outcome, PeerId, PeerIdentity, RegionId, StoreId};
+use raft::MessageBody;
+use store::{AdminAction, Error, StoreMessage};
+use types::{Outcome, PeerId, PeerIdentity, RegionId, Split, StoreId};
 
 use crate::{
     FIRST,
-    cluster::{CHILD, Cluster, led_on, to_peers},
+    cluster::{CHILD, Cluster, STORES, led_on, to_peers},
 };
 
 const SECOND: StoreId = StoreId(1_001);
@@ -74,4 +75,43 @@ fn a_leader_that_leaves_its_region_chooses_a_live_transferee() {
     assert_eq!(cluster.admin(FIRST, to_peers(goal, 2)), Ok(()));
     cluster.advance(Duration::from_secs(2));
     assert_eq!(cluster.leader(RegionId::FIRST), Some(THIRD));
+}
+
+/// The time from the death of a store to the end of the elections: its silence is evidence after 600 ms.
+const FAILOVER: Duration = Duration::from_millis(750);
+
+#[test]
+fn a_child_whose_first_leader_dies_unheard_fails_over_like_any_region() {
+    for born_after in [0, 300, 650].map(Duration::from_millis) {
+        let mut cluster = Cluster::three_voters();
+        let AdminAction::Split(split) = cluster.split_at(FIRST, "m", 2) else { unreachable!() };
+        STORES.into_iter().for_each(|store| cluster.hang(store, "apply-0"));
+        let _answer =
+            cluster.start_admin(FIRST, AdminAction::Split(Split { leader_stores: vec![SECOND], ..split }));
+        cluster.settle();
+        drop(cluster.kill(SECOND));
+        cluster.advance(born_after);
+        [FIRST, THIRD].into_iter().for_each(|store| cluster.resume(store, "apply-0"));
+        cluster.advance(FAILOVER - born_after);
+        assert!(cluster.leader(CHILD).is_some(), "born {born_after:?} after the death");
+    }
+}
+
+#[test]
+fn regions_whose_elected_leader_dies_unheard_fail_over_like_any_region() {
+    let mut cluster = Cluster::three_voters();
+    let regions = cluster.split_into(FIRST, 20);
+    cluster.lose(|from, _, message| {
+        let StoreMessage::Raft(envelope) = message else { return false };
+        from == SECOND && !matches!(envelope.message.body, MessageBody::VoteRequest { .. })
+    });
+    for region_id in &regions {
+        assert_eq!(cluster.admin_of(FIRST, *region_id, led_on(SECOND)), Ok(()));
+    }
+    cluster.settle();
+    assert!(regions.iter().all(|id| cluster.leader(*id) == Some(SECOND)));
+    drop(cluster.kill(SECOND));
+    cluster.advance(FAILOVER);
+    let leaderless: Vec<_> = regions.iter().filter(|id| cluster.leader(**id).is_none()).collect();
+    assert!(leaderless.is_empty(), "{leaderless:?}");
 }
