@@ -89,6 +89,8 @@ impl Timetable {
     }
 
     pub(crate) fn add(&mut self, key: &[u8], end: WallTime) {
+        // The largest time stands for no expiry at all.
+        let end = end.min(WallTime(u64::MAX - 1));
         if end < self.horizon && !self.ends.contains_key(key) {
             let key = Bytes::copy_from_slice(key);
             self.size_bytes += key.len() + TIMETABLE_KEY_OVERHEAD_BYTES;

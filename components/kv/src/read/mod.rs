@@ -21,13 +21,14 @@ pub(crate) mod passed;
 mod placement_rows;
 mod point;
 mod scan;
+mod without_values;
 
 use bytes::Bytes;
 use engine::KvSnapshot;
 use types::{Answer, KeyRange, Query, RegionId};
 
 pub use self::{budget::Budget, page::page};
-use self::{checksum::Checksum, point::BatchGet, scan::Scans};
+use self::{checksum::Checksum, point::BatchGet, scan::Scans, without_values::WithoutValues};
 use crate::{
     Error, RegionTime, Result,
     limits::{QUERY_PAIRS_MAX, QUERY_RANGES_MAX},
@@ -42,6 +43,16 @@ pub struct ReadScope<'a> {
     pub range: &'a KeyRange,
     /// The time of the answer. Values that have expired by then do not exist.
     pub time: RegionTime,
+}
+
+/// What is known about the expiries of a region's values, without a look at them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Expiries {
+    /// No value has one.
+    None,
+    /// None has come yet.
+    Later,
+    Any,
 }
 
 /// A query that is being answered.
@@ -59,6 +70,8 @@ pub struct Progress {
 enum Work {
     /// A query that is answered in one slice.
     Short(Query),
+    /// The TTL of a key in a region without expiries.
+    LastingTtl(Bytes),
     BatchGet(BatchGet),
     Scans(Scans),
     Checksum(Checksum),
@@ -85,11 +98,15 @@ impl Reading {
         }))
     }
 
-    /// Lets key-only scans pass over large values, if `has_no_expired` vouches for the region in the snapshot.
+    /// Lets key-only scans and TTL queries pass over large values, as far as the region's `expiries` in the snapshot allow.
     #[must_use]
-    pub fn sparing_values(mut self, has_no_expired: impl FnOnce() -> bool) -> Reading {
+    pub fn sparing_values(mut self, expiries: impl Fn() -> Expiries) -> Reading {
         if let Work::Scans(work) = &mut self.0 {
-            work.spare_values(has_no_expired);
+            work.spare_values(|| expiries() != Expiries::Any);
+        } else if let Work::Short(Query::KeyTtl { key }) = &self.0
+            && expiries() == Expiries::None
+        {
+            self.0 = Work::LastingTtl(key.clone());
         }
         self
     }
@@ -97,14 +114,15 @@ impl Reading {
     /// Returns whether one slice answers the query, whatever its budget.
     #[must_use]
     pub fn is_short(&self) -> bool {
-        matches!(&self.0, Work::Short(_)) || matches!(&self.0, Work::Txn(work) if work.is_short())
+        matches!(&self.0, Work::Short(_) | Work::LastingTtl(_))
+            || matches!(&self.0, Work::Txn(work) if work.is_short())
     }
 
     /// Returns the bytes of an incomplete answer that are held in memory.
     #[must_use]
     pub fn gathered_bytes(&self) -> usize {
         match &self.0 {
-            Work::Short(_) | Work::Checksum(_) => 0,
+            Work::Short(_) | Work::LastingTtl(_) | Work::Checksum(_) => 0,
             Work::BatchGet(work) => work.gathered_bytes(),
             Work::Scans(work) => work.gathered_bytes(),
             Work::Txn(work) => work.gathered_bytes(),
@@ -115,7 +133,7 @@ impl Reading {
     #[must_use]
     pub fn progress(&self) -> Option<Progress> {
         match &self.0 {
-            Work::Short(_) | Work::BatchGet(_) => None,
+            Work::Short(_) | Work::LastingTtl(_) | Work::BatchGet(_) => None,
             Work::Scans(work) => work.progress(),
             Work::Checksum(work) => work.progress(),
             Work::Txn(work) => work.progress(),
@@ -134,7 +152,7 @@ impl Reading {
         match &self.0 {
             Work::Scans(work) => work.expired.if_many(),
             Work::Checksum(work) => work.expired.if_many(),
-            Work::Short(_) | Work::BatchGet(_) | Work::Txn(_) => None,
+            Work::Short(_) | Work::LastingTtl(_) | Work::BatchGet(_) | Work::Txn(_) => None,
         }
     }
 
@@ -153,6 +171,7 @@ impl Reading {
         }
         match &mut self.0 {
             Work::Short(query) => answer_short(query, scope, snapshot, budget).map(Some),
+            Work::LastingTtl(key) => point::key_ttl(key, scope, &WithoutValues(snapshot), budget).map(Some),
             Work::BatchGet(work) => work.advance(scope, snapshot, budget),
             Work::Scans(work) => work.advance(scope, snapshot, budget),
             Work::Checksum(work) => work.advance(scope, snapshot, budget),

@@ -2,12 +2,14 @@
 
 use std::{collections::VecDeque, ops::ControlFlow};
 
-use bytes::Bytes;
-use engine::{KvSnapshot, Visit};
+use engine::KvSnapshot;
 use types::{Answer, Scan};
 
-use super::{Budget, Progress, ReadScope, answer_size::PairBuffer, check_count, live, passed::Passed};
-use crate::{Result, limits::QUERY_PAIRS_MAX, value};
+use super::{
+    Budget, Progress, ReadScope, answer_size::PairBuffer, check_count, live, passed::Passed,
+    without_values::WithoutValues,
+};
+use crate::{Result, limits::QUERY_PAIRS_MAX};
 
 /// The pairs of several scans, one scan after the other.
 pub(super) struct Scans {
@@ -17,30 +19,6 @@ pub(super) struct Scans {
     pub(super) expired: Passed,
     /// True unless the caller knows that no value has expired. Only its value tells that of a key.
     may_meet_expired: bool,
-}
-
-/// A snapshot whose scans show each value as an empty one without an expiry.
-struct WithoutValues<'a>(&'a dyn KvSnapshot);
-
-impl KvSnapshot for WithoutValues<'_> {
-    fn get(&self, key: &[u8]) -> engine::Result<Option<Bytes>> {
-        self.0.get(key)
-    }
-
-    fn scan(
-        &self,
-        start_key: &[u8],
-        end_key: &[u8],
-        is_reverse: bool,
-        visit: Visit<'_>,
-    ) -> engine::Result<()> {
-        let empty = value::header(None);
-        self.0.scan_keys(start_key, end_key, is_reverse, &mut |key, _| visit(key, empty.as_slice()))
-    }
-
-    fn without_waiting(&self) -> Box<dyn KvSnapshot + '_> {
-        self.0.without_waiting()
-    }
 }
 
 impl Scans {

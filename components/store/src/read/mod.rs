@@ -40,13 +40,11 @@ use actor::{Clock, Now, Worker};
 use engine::{KvEngine, KvSnapshot, StoreIdent};
 use kv::{
     RegionTime,
-    read::{Budget, ReadScope, Reading},
+    read::{Budget, Expiries, ReadScope, Reading},
 };
 use metrics::{Counter, counter};
 use telemetry::names;
-use types::{
-    Answer, Feature, Index, Instant, LogPosition, Region, RegionId, Token, WallTime, txn::TxnAnswer,
-};
+use types::{Answer, Feature, Index, Instant, LogPosition, Region, RegionId, Token, txn::TxnAnswer};
 
 pub(crate) use self::long::DiskReader;
 use self::{
@@ -298,8 +296,7 @@ impl ReadWorker {
         let (time, timeout) = (ready.time, ready.read.request.context.timeout);
         let scope = ReadScope { region_id: region.id, range: &region.range, time };
         let mut budget = Budget::new(SHORT_READ_BYTES.min(*slice_bytes));
-        let new =
-            |query| Reading::new(query).map(|it| it.sparing_values(|| round.has_no_expired(region.id, time)));
+        let new = |query| Reading::new(query).map(|it| it.sparing_values(|| round.expiries(region.id, time)));
         let begun = new(query.clone()).and_then(|mut reading| {
             let is_short = reading.is_short();
             let advanced = match is_short && self.misses.expects_one() {
@@ -599,12 +596,10 @@ impl<'a> RoundSnapshot<'a> {
         RoundSnapshot { snapshot, without_waiting: snapshot.without_waiting(), last: None }
     }
 
-    /// Returns whether a region has no value that may have expired. Its estimate is in the same batch as its data.
-    fn has_no_expired(&self, region_id: RegionId, time: RegionTime) -> bool {
-        // The estimate is rounded up to a second.
-        let time = WallTime(time.clock.max(time.present).0.saturating_add(1_000));
-        let state = ApplyState::read(region_id, |key| self.snapshot.get(key));
-        state.is_ok_and(|state| state.is_some_and(|state| !state.size.expiring.may_begin_by(time)))
+    /// Returns the expiries of a region's values. Its estimate is in the same batch as its data.
+    fn expiries(&self, region_id: RegionId, time: RegionTime) -> Expiries {
+        let state = ApplyState::read(region_id, |key| self.snapshot.get(key)).ok().flatten();
+        state.map_or(Expiries::Any, |state| state.size.expiring.at(time.clock.max(time.present)))
     }
 
     /// Returns the state of a region that the snapshot shows. The indexes are those of the region's view after the

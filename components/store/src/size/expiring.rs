@@ -1,7 +1,10 @@
 //! The estimate of the time at which a region has enough expired values for a search. The applier reads nothing for it.
 
-use kv::limits::EXPIRED_PART;
+use kv::{limits::EXPIRED_PART, read::Expiries};
 use types::WallTime;
+
+/// It stands for every expiry from the year 2106 on.
+const LATEST_SECONDS: u32 = u32::MAX - 1;
 
 /// One peer's estimate, with times in seconds since 1970.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -12,7 +15,7 @@ pub(crate) struct Expiring {
     pub(crate) written_bytes: u32,
     /// The earliest expiry among the values in `written_bytes`, if there are any.
     pub(crate) earliest_seconds: u32,
-    /// No value expires before this time, however small it is. Zero: it is not known.
+    /// No value expires before this time, however small it is. Zero: it is not known. The largest number: no value has an expiry.
     pub(crate) first_seconds: u32,
 }
 
@@ -33,7 +36,7 @@ impl Expiring {
     pub(crate) fn note(&mut self, size_bytes: u64, end: WallTime) {
         let written_bytes = u32::try_from(size_bytes).unwrap_or(u32::MAX);
         let earliest_seconds = seconds(end);
-        let first_seconds = if written_bytes > 0 { earliest_seconds } else { u32::MAX };
+        let first_seconds = if written_bytes > 0 { earliest_seconds.min(LATEST_SECONDS) } else { u32::MAX };
         *self = self.join(Expiring { written_bytes, earliest_seconds, first_seconds, ..Expiring::NEVER });
     }
 
@@ -41,12 +44,23 @@ impl Expiring {
     pub(crate) fn on_searched(&mut self, due: Option<WallTime>, first: WallTime) {
         self.due_seconds = due.map_or(u32::MAX, seconds).max(1);
         let written = if self.written_bytes > 0 { self.earliest_seconds } else { u32::MAX };
-        self.first_seconds = seconds(first).min(written);
+        let has_any = self.written_bytes > 0 || first < WallTime(u64::MAX);
+        self.first_seconds = if has_any { seconds(first).min(written).min(LATEST_SECONDS) } else { u32::MAX };
     }
 
     /// Returns whether any value may have expired by `time`.
     pub(crate) fn may_begin_by(self, time: WallTime) -> bool {
-        self.first_seconds < u32::MAX && u64::from(self.first_seconds) <= time.0 / 1_000
+        self.first_seconds < LATEST_SECONDS && u64::from(self.first_seconds) <= time.0 / 1_000
+    }
+
+    /// Returns what a read at `time` may meet.
+    pub(crate) fn at(self, time: WallTime) -> Expiries {
+        match self.first_seconds {
+            u32::MAX => Expiries::None,
+            // The estimate is rounded up to a second.
+            _ if self.may_begin_by(WallTime(time.0.saturating_add(1_000))) => Expiries::Any,
+            _ => Expiries::Later,
+        }
     }
 
     /// Returns whether a region of this size may have enough values that have expired by `now`.
@@ -97,6 +111,19 @@ mod tests {
         expiring.on_searched(Some(WallTime(10_000)), WallTime(5_000));
         assert_eq!(due(expiring), Some(10));
         assert!(!Expiring::NEVER.is_due(WallTime(u64::MAX), 0));
+    }
+
+    #[test]
+    fn the_latest_expiry_is_told_from_none() {
+        let (mut expiring, now) = (Expiring::NEVER, WallTime(5_000));
+        assert_eq!([expiring.at(now), Expiring::UNKNOWN.at(now)], [Expiries::None, Expiries::Any]);
+        expiring.note(20, WallTime(u64::MAX));
+        assert_eq!(expiring.at(now), Expiries::Later);
+        for (first, expected) in [(u64::MAX - 1, Expiries::Later), (u64::MAX, Expiries::None)] {
+            expiring.begin_search();
+            expiring.on_searched(None, WallTime(first));
+            assert_eq!(expiring.at(now), expected);
+        }
     }
 
     #[test]
