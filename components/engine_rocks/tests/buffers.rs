@@ -167,7 +167,7 @@ fn a_scan_for_sizes_has_every_key_and_no_value_of_a_blob_file() {
 }
 
 #[test]
-fn a_scan_of_keys_shows_its_snapshot_and_reads_no_blob_while_that_is_the_newest_state() {
+fn a_scan_of_keys_shows_its_snapshot_and_reads_no_blob_if_it_begins_before_the_next_write() {
     let (folder, large) = (TempDir::new().unwrap(), vec![7; 2_000]);
     let kv = open(&folder);
     let write = |keys: &[u8]| {
@@ -176,8 +176,8 @@ fn a_scan_of_keys_shows_its_snapshot_and_reads_no_blob_while_that_is_the_newest_
         kv.write(&batch).and_then(|()| kv.flush()).unwrap();
     };
     write(b"abce");
-    let snapshot = kv.snapshot();
-    let lens = |is_reverse| {
+    let (early, late) = (kv.snapshot(), kv.snapshot());
+    let lens = |snapshot: &dyn KvSnapshot, is_reverse| {
         let mut lens = Vec::new();
         let mut visit = |key: &[u8], value: &[u8]| {
             lens.push((key[0], value.len()));
@@ -185,7 +185,8 @@ fn a_scan_of_keys_shows_its_snapshot_and_reads_no_blob_while_that_is_the_newest_
         };
         snapshot.scan_keys(b"b", b"e", is_reverse, &mut visit).map(|()| lens).unwrap()
     };
-    assert_eq!([lens(false), lens(true)], [[(b'b', 0), (b'c', 0)], [(b'c', 0), (b'b', 0)]]);
+    assert_eq!(lens(&*early, false), [(b'b', 0), (b'c', 0)]);
     write(b"d");
-    assert_eq!(lens(false), [(b'b', 2_000), (b'c', 2_000)]);
+    assert_eq!(lens(&*early, true), [(b'c', 0), (b'b', 0)]);
+    assert_eq!(lens(&*late, false), [(b'b', 2_000), (b'c', 2_000)]);
 }

@@ -251,19 +251,18 @@ impl Intake {
 
     /// Returns the last write of a key, if a buffer has it.
     pub(super) fn find(&self, key: &[u8]) -> Option<Written> {
-        let Buffers { open, sealed } = self.buffers.lock().clone();
-        [open, sealed].iter().find_map(|buffer| buffer.read().find(key, usize::MAX))
+        let buffers = self.buffers.lock().clone();
+        buffers.find(key)
     }
 
     /// Reads like [`engine::KvEngine::get_neighbours`]. The buffers answer by their hash tables, because a scan would sort them.
     pub(super) fn get_neighbours(&self, keys: &[Vec<u8>], bytes_max: usize) -> Vec<Option<Bytes>> {
         // The buffers come first: a write that has left them is in the database.
-        let Buffers { open, sealed } = self.buffers.lock().clone();
+        let buffers = self.buffers.lock().clone();
         let stored = neighbours::walk(&OwnedSnapshot::take(&self.database), keys, bytes_max);
         let mut bytes = 0;
         let newest = |(key, stored): (&Vec<u8>, Option<Bytes>)| {
-            let buffered = [&open, &sealed].iter().find_map(|buffer| buffer.read().find(key, usize::MAX));
-            let value = (bytes < bytes_max).then(|| buffered.unwrap_or(stored))?;
+            let value = (bytes < bytes_max).then(|| buffers.find(key).unwrap_or(stored))?;
             bytes += value.as_ref().map_or(0, Bytes::len);
             Some(value)
         };
@@ -283,6 +282,12 @@ impl Intake {
         let database = Box::new(OwnedSnapshot::take(&self.database));
         let layers = Buffered::cover(Buffered::cover(database, &buffers.sealed), &buffers.open);
         Snapshot { layers, empty: empty.known(), reports: self.reports.clone(), purpose: Purpose::Client }
+    }
+}
+
+impl Buffers {
+    fn find(&self, key: &[u8]) -> Option<Written> {
+        [&self.open, &self.sealed].iter().find_map(|buffer| buffer.read().find(key, usize::MAX))
     }
 }
 

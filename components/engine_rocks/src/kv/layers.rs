@@ -125,11 +125,10 @@ impl Layer for OwnedSnapshot {
                 tier: limits.tier(),
                 fills_cache: limits.fills_cache(),
                 skipped_max: limits.skipped_max,
-                sequence: (limits.purpose == Purpose::Keys)
-                    .then(|| self.borrow_dependent().sequence_number()),
+                is_exact: limits.purpose == Purpose::Keys,
             };
             let has_ended =
-                self.borrow_owner().db.scan_without_blobs(start_key, end_key, &scan, &mut |key, value| {
+                self.borrow_dependent().scan_without_blobs(start_key, end_key, &scan, &mut |key, value| {
                     rest.keep_behind(key, is_reverse);
                     visit(key, value)
                 });

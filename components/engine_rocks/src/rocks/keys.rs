@@ -7,7 +7,7 @@ use engine::Visit;
 use librocksdb_sys as ffi;
 use rocksdb::{AsRawPtr, ReadTier};
 
-use super::Db;
+use super::{Db, DbSnapshot};
 
 /// The choices for such a scan.
 pub(crate) struct KeyScan {
@@ -16,12 +16,41 @@ pub(crate) struct KeyScan {
     pub(crate) fills_cache: bool,
     /// The most deleted rows in a row.
     pub(crate) skipped_max: Option<u64>,
-    /// The sequence number of the snapshot that it must show; `None`: it shows the present pairs. The crate hides its snapshots
-    /// from the C API, so the scan can show one only until the database takes its next buffer of writes.
-    pub(crate) sequence: Option<u64>,
+    /// If false, it may show later writes than its snapshot.
+    pub(crate) is_exact: bool,
 }
 
-impl Db {
+/// A second snapshot of the same state, because the crate hides its own from the C API.
+pub(super) struct Twin {
+    db: *mut ffi::rocksdb_t,
+    raw: *const ffi::rocksdb_snapshot_t,
+}
+
+// SAFETY: RocksDB's databases and snapshots may be used by any thread, and by several at once.
+unsafe impl Send for Twin {}
+// SAFETY: As above.
+unsafe impl Sync for Twin {}
+
+impl Twin {
+    /// Returns the twin of a snapshot, unless the database has taken a write since. It must not outlive `db`.
+    fn of(db: &Db, sequence: u64) -> Option<Twin> {
+        // SAFETY: The database is open, and the snapshot is released only when the twin is dropped.
+        unsafe {
+            let db = db.raw.as_raw_ptr();
+            let twin = Twin { db, raw: ffi::rocksdb_create_snapshot(db) };
+            (ffi::rocksdb_snapshot_get_sequence_number(twin.raw) == sequence).then_some(twin)
+        }
+    }
+}
+
+impl Drop for Twin {
+    fn drop(&mut self) {
+        // SAFETY: Its only owner is a `DbSnapshot`, which borrows the database.
+        unsafe { ffi::rocksdb_release_snapshot(self.db, self.raw) }
+    }
+}
+
+impl DbSnapshot<'_> {
     /// Visits the pairs of `[start_key, end_key)`, with an empty value in place of each that lies in a blob file. Returns false if it
     /// could not reach the end. An ordinary scan of the remaining keys then finds the cause, or reads them.
     pub(crate) fn scan_without_blobs(
@@ -31,8 +60,13 @@ impl Db {
         scan: &KeyScan,
         visit: Visit<'_>,
     ) -> bool {
+        let twin = || self.twin.get_or_init(|| Twin::of(self.db, self.raw.sequence_number())).as_ref();
+        let twin = scan.is_exact.then(twin).flatten();
+        if scan.is_exact && twin.is_none() {
+            return false;
+        }
         let mut error = ptr::null_mut();
-        // SAFETY: The database and both keys are borrowed for the whole block, and the options outlive the iterator. A row is
+        // SAFETY: The database, the twin and both keys are borrowed for the whole block, and the options outlive the iterator. A row is
         // read only while the iterator is valid, and the visitor cannot keep it beyond its call. A panic only leaks.
         unsafe {
             let options = ffi::rocksdb_readoptions_create();
@@ -46,16 +80,17 @@ impl Db {
                 start_key.len(),
             );
             ffi::rocksdb_readoptions_set_iterate_upper_bound(options, end_key.as_ptr().cast(), end_key.len());
-            let rows = ffi::rocksdb_create_iterator(self.raw.as_raw_ptr(), options);
-            // An iterator shows the state at its creation, so the check comes after that.
-            let is_current = scan.sequence.is_none_or(|sequence| sequence == self.latest_sequence_number());
+            if let Some(twin) = twin {
+                ffi::rocksdb_readoptions_set_snapshot(options, twin.raw);
+            }
+            let rows = ffi::rocksdb_create_iterator(self.db.raw.as_raw_ptr(), options);
             let bytes = |at: *const c_char, len| {
                 if len == 0 { &[][..] } else { slice::from_raw_parts(at.cast::<u8>(), len) }
             };
-            match (is_current, scan.is_reverse) {
-                (true, true) => ffi::rocksdb_iter_seek_to_last(rows),
-                (true, false) => ffi::rocksdb_iter_seek_to_first(rows),
-                (false, _) => {}
+            if scan.is_reverse {
+                ffi::rocksdb_iter_seek_to_last(rows)
+            } else {
+                ffi::rocksdb_iter_seek_to_first(rows)
             }
             while ffi::rocksdb_iter_valid(rows) != 0 {
                 let (mut key_len, mut value_len) = (0, 0);
@@ -70,7 +105,7 @@ impl Db {
             ffi::rocksdb_free(error.cast());
             ffi::rocksdb_iter_destroy(rows);
             ffi::rocksdb_readoptions_destroy(options);
-            is_current && error.is_null()
+            error.is_null()
         }
     }
 }

@@ -8,7 +8,10 @@ mod keys;
 mod rows;
 mod settings;
 
-use std::path::{Path, PathBuf};
+use std::{
+    path::{Path, PathBuf},
+    sync::OnceLock,
+};
 
 use parking_lot::Mutex;
 use rocksdb::{
@@ -35,7 +38,9 @@ pub(crate) struct Db {
 /// The state of a database at one moment.
 pub(crate) struct DbSnapshot<'a> {
     raw: Snapshot<'a>,
-    calls: &'a Calls,
+    db: &'a Db,
+    /// The first scan of keys takes it.
+    twin: OnceLock<Option<keys::Twin>>,
 }
 
 /// The writer of a table file outside a database.
@@ -144,7 +149,7 @@ impl Db {
     }
 
     pub(crate) fn snapshot(&self) -> DbSnapshot<'_> {
-        DbSnapshot { raw: self.raw.snapshot(), calls: &self.calls }
+        DbSnapshot { raw: self.raw.snapshot(), db: self, twin: OnceLock::new() }
     }
 
     pub(crate) fn property(&self, name: impl CStrLike) -> u64 {
@@ -179,17 +184,13 @@ impl Db {
 }
 
 impl DbSnapshot<'_> {
-    pub(crate) fn sequence_number(&self) -> u64 {
-        self.raw.sequence_number()
-    }
-
     #[track_caller]
     pub(crate) fn read_value(&self, key: &[u8], options: ReadOptions) -> Result<Option<DBPinnableSlice<'_>>> {
-        self.calls.make(|| self.raw.get_pinned_opt(key, options))
+        self.db.calls.make(|| self.raw.get_pinned_opt(key, options))
     }
 
     pub(crate) fn rows(&self, options: ReadOptions) -> Rows<'_> {
-        Rows::new(self.raw.raw_iterator_opt(options), self.calls)
+        Rows::new(self.raw.raw_iterator_opt(options), &self.db.calls)
     }
 }
 
