@@ -9,7 +9,7 @@ use crate::{
     checksum::ScannedSum,
     core::{
         Reply, Work,
-        work::{behind, keep_last},
+        work::{behind, even_part, keep_last},
     },
     limits::{
         BATCH_BYTES_MAX, BATCH_KEYS_MAX, CALL_TIME_MAX, DELETED_KEYS_MAX, LOAD_BYTES_MAX, LOAD_TXN_KEYS_MAX,
@@ -53,8 +53,9 @@ impl Client {
 
     async fn change(&self, mut changes: Vec<Change>, options: TxnOptions) -> Result<Reply> {
         keep_last(&mut changes, |change| &change.0);
+        let keys_max = even_part(changes.len(), LOAD_TXN_KEYS_MAX);
         let mut batches = match self.driver.is_loading {
-            true => batches(changes, LOAD_TXN_KEYS_MAX, LOAD_BYTES_MAX),
+            true => batches(changes, keys_max, LOAD_BYTES_MAX),
             false => batches(changes, BATCH_KEYS_MAX, BATCH_BYTES_MAX),
         };
         if batches.len() == 1 {

@@ -198,6 +198,12 @@ pub trait KvEngine: Send + Sync {
     /// Begins to free the space of deleted data, and returns at once. No read sees a difference.
     fn reclaim(&self, _effort: Reclaim) {}
 
+    /// Returns whether files with keys in `[start_key, end_key)` should wait a little, because the engine is dropping many deleted
+    /// pairs there. Above those, files would have to be compacted like flushed ones. The first call begins that work.
+    fn clears_for_files(&self, _start_key: &[u8], _end_key: &[u8]) -> bool {
+        false
+    }
+
     /// Lets the engine rest between the steps in which it frees space.
     fn set_pace(&self, _pace: Arc<dyn Pace>) {}
 

@@ -408,7 +408,8 @@ pub(crate) fn body_of(call: client::core::Call) -> CallBody {
         region_id: call.region.id,
         peer: Some((call.peer.id, call.peer.store_id)),
         epoch: Some(call.region.epoch),
-        is_load: call.work.may_be_load(),
+        // A region takes its loads one at a time, so the others go the way of an application's writes.
+        is_load: call.work.may_be_load() && call.peer.id.0.is_multiple_of(2),
         ..RequestContext::default()
     };
     match Body::from(call.work) {

@@ -173,7 +173,10 @@ impl Work {
             Work::BatchPut { pairs } => {
                 let sizes = pairs.iter().map(|pair| (&pair.key, pair.key.len() + pair.value.len()));
                 let count = match is_load {
-                    true => prefix_within(sizes, range, LOAD_KEYS_MAX, LOAD_BYTES_MAX),
+                    true => even_part(
+                        prefix_within(sizes.clone(), range, usize::MAX, usize::MAX),
+                        prefix_within(sizes, range, LOAD_KEYS_MAX, LOAD_BYTES_MAX),
+                    ),
                     false => batch_prefix(sizes, range, BATCH_KEYS_MAX),
                 };
                 cut_off(pairs, count).map(|pairs| Work::BatchPut { pairs })
@@ -288,6 +291,11 @@ fn prefix_within<'a>(
         (size_bytes == *len || size_bytes <= bytes_max) && (range.end_key.is_empty() || **key < range.end_key)
     });
     fitting.count().max(1)
+}
+
+/// Returns the size of the fewest equal parts of at most `part_max`. A small rest of a load would go through the log.
+pub(crate) fn even_part(count: usize, part_max: usize) -> usize {
+    count.div_ceil(count.div_ceil(part_max).max(1))
 }
 
 impl From<Work> for Body {

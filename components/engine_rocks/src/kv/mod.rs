@@ -280,6 +280,10 @@ impl KvEngine for RocksKv {
         self.reclaimer.request(effort);
     }
 
+    fn clears_for_files(&self, start_key: &[u8], end_key: &[u8]) -> bool {
+        self.reclaimer.clears_for_files(start_key, end_key)
+    }
+
     fn set_pace(&self, pace: Arc<dyn Pace>) {
         self.reclaimer.set_pace(pace);
     }

@@ -28,7 +28,6 @@ use crate::{
     error::Error,
     health::state::{fitness::LeaderPreference, own::StoreCondition},
     ledger::{Account, Ledger},
-    limits::LOAD_BYTES_MIN,
     load::LoadMeter,
     mail::{
         CollectorMail, DestroyStage, LivenessMail, OperationMail, RaftMail, SizeMail, SnapshotMail,
@@ -84,9 +83,7 @@ impl Store {
         admitted
             .extend(proposals.into_iter().filter_map(|proposal| proposal.admit(arrived, &self.inner.ledger)));
         if admitted.iter().any(|it| it.proposal.context.is_load) {
-            let bytes_min = self.inner.ledger.slice_bytes(LOAD_BYTES_MIN);
-            let loads =
-                admitted.extract_if(.., |it| it.proposal.context.is_load && it.size_bytes >= bytes_min);
+            let loads = admitted.extract_if(.., |it| it.proposal.context.is_load);
             router.snapshot.send_all(loads.map(|it| SnapshotMail::Load(Box::new(it))));
         }
         for (at, group) in

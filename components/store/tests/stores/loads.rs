@@ -116,6 +116,31 @@ fn a_batch_that_cannot_be_a_file_goes_through_the_log() {
 }
 
 #[test]
+fn a_small_batch_waits_for_the_file_before_it() {
+    let mut cluster = three_voters();
+    let before = ingest_counts(&cluster);
+    let small = Command::BatchPut { pairs: pairs("b")[..1].to_vec() };
+    let pendings = [batch("a"), small, batch("c")].map(|it| start_load(&mut cluster, it));
+    cluster.advance(SECOND);
+    assert!(pendings.into_iter().all(|it| cluster.finish(it) == Ok(Outcome::Done)));
+    assert_eq!(["a", "b", "c"].map(|prefix| counts_of(&cluster, prefix)), [[40; 3], [1; 3], [40; 3]]);
+    assert_eq!(ingest_counts(&cluster), before.map(|count| count + 2));
+}
+
+#[test]
+fn a_batch_is_refused_as_busy_while_a_store_drops_the_deleted_keys_below_it() {
+    let mut cluster = three_voters();
+    let before = ingest_counts(&cluster);
+    cluster.is_clearing.store(true, std::sync::atomic::Ordering::Relaxed);
+    assert!(matches!(load(&mut cluster, batch("a")), Err(Error::Busy { .. })));
+    assert_eq!(counts_of(&cluster, "a"), [0; 3]);
+    cluster.is_clearing.store(false, std::sync::atomic::Ordering::Relaxed);
+    assert_eq!(load(&mut cluster, batch("a")), Ok(Outcome::Done));
+    assert_eq!((counts_of(&cluster, "a"), ingest_counts(&cluster)), ([40; 3], before.map(|it| it + 1)));
+    check_no_files(&mut cluster);
+}
+
+#[test]
 fn no_file_is_sent_below_cluster_version_five() {
     let mut cluster = Cluster::unfinalized(1);
     assert_eq!(load(&mut cluster, batch("a")), Ok(Outcome::Done));

@@ -24,6 +24,7 @@ pub(crate) struct SlowKv {
     pub(crate) pass: Box<dyn Fn(u64) + Send + Sync>,
     pub(crate) fuse: Arc<Fuse>,
     pub(crate) is_crowded: Arc<AtomicBool>,
+    pub(crate) is_clearing: Arc<AtomicBool>,
 }
 
 impl KvEngine for SlowKv {
@@ -37,6 +38,10 @@ impl KvEngine for SlowKv {
 
     fn stats(&self) -> KvStats {
         KvStats { is_crowded: self.is_crowded.load(Ordering::Relaxed), ..KvStats::default() }
+    }
+
+    fn clears_for_files(&self, _: &[u8], _: &[u8]) -> bool {
+        self.is_clearing.load(Ordering::Relaxed)
     }
 
     fn write(&self, batch: &KvBatch) -> Result<()> {

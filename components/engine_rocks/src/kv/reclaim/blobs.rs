@@ -136,7 +136,7 @@ impl Collector {
     fn need(&self, sizes: Sizes, effort: Effort) -> f64 {
         let (all_bytes, (least, most)) = (sizes.table_bytes + sizes.blob_bytes, GARBAGE_SHARES);
         let full_share = match effort {
-            Effort::Usual => most,
+            Effort::Usual | Effort::Clearing => most,
             Effort::Idle | Effort::Urgent => most / 3.0,
             Effort::All => most / 12.0,
         };

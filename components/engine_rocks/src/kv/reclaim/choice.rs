@@ -70,6 +70,9 @@ impl Work {
         let base_level = files::base_level(db);
         let mut pieces =
             pieces::divide(&tables, hidden.into_iter().map(|dead| effort.bytes_of(dead)), base_level);
+        // No piece will ever cover a deleted range behind all tables, until new keys come that are not dead.
+        let end = pieces.last().map_or(&[][..], |piece| &piece.span.end);
+        self.intake.dead.forget_ranges_from(end, flushed);
         pieces.retain(|piece| piece.span.end.as_slice() > from);
         let top = tables.iter().filter(|table| pieces::is_on_top(table, base_level));
         (pieces, top.map(|table| table.size_bytes).sum())
@@ -107,12 +110,12 @@ impl Work {
 
 impl Effort {
     fn bytes_of(self, dead: Dead) -> u64 {
-        if self == Effort::Usual { dead.unmatched_bytes } else { dead.all_bytes }
+        if matches!(self, Effort::Usual | Effort::Clearing) { dead.unmatched_bytes } else { dead.all_bytes }
     }
 
     fn is_worth(self, dead_bytes: f64, size_bytes: f64) -> bool {
         match self {
-            Effort::Usual => dead_bytes >= DEAD_SHARE * size_bytes,
+            Effort::Usual | Effort::Clearing => dead_bytes >= DEAD_SHARE * size_bytes,
             Effort::Idle | Effort::Urgent => dead_bytes >= DEAD_SHARE_URGENT * size_bytes,
             Effort::All => dead_bytes > 0.0,
         }

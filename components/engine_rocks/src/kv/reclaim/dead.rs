@@ -169,6 +169,14 @@ impl DeadBytes {
         }
     }
 
+    /// Does the same for all keys from `start` on.
+    pub(super) fn forget_ranges_from(&self, start: &[u8], sequence: u64) {
+        let end = self.ranges.lock().iter().last().map(|range| range.end.clone());
+        if let Some(end) = end.filter(|end| start < end.as_slice()) {
+            self.forget_ranges(&Span::new(start, &end), sequence);
+        }
+    }
+
     /// Writes the files that have changed. After a failure, the next call tries again.
     pub(in crate::kv) fn save(&self) {
         let (mut saved, mut ranges, mut estimates) = (self.saved.lock(), Vec::new(), Vec::new());

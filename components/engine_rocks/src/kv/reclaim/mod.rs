@@ -18,6 +18,7 @@
 
 mod blobs;
 mod choice;
+mod clearing;
 mod dead;
 mod pieces;
 mod sample;
@@ -40,6 +41,7 @@ pub(super) use self::dead::DeadBytes;
 use self::{
     blobs::{Collection, Collector},
     choice::Scope,
+    clearing::Clearing,
     pieces::Piece,
 };
 use super::{
@@ -76,6 +78,8 @@ enum Effort {
     /// It leaves replaced values in tables to the compactions that their successors cause.
     Usual,
     Idle,
+    /// The usual work without a rest, because files wait for it.
+    Clearing,
     Urgent,
     All,
 }
@@ -102,6 +106,7 @@ struct State {
     running: Option<Effort>,
     is_stopping: bool,
     lacked_room: bool,
+    clearing: Clearing,
 }
 
 impl Reclaimer {
@@ -193,7 +198,7 @@ impl Work {
                 effort = own;
             } else if effort == Effort::Urgent {
                 self.collect_in_steps(effort);
-            } else {
+            } else if effort != Effort::Clearing {
                 self.merge_small_tables(effort);
             }
             self.state.lock().running = None;
@@ -205,7 +210,8 @@ impl Work {
         let (db, dead) = (&self.database.db, &self.intake.dead);
         let (mut from, idle_bytes) = (Vec::new(), self.intake.written_bytes.load(Relaxed) + IDLE_BYTES);
         dead.save();
-        if (is_full || self.is_flush_due(effort)) && self.health.report_later(self.intake.flush()).is_none() {
+        let flushes = is_full || effort == Effort::Clearing || self.is_flush_due(effort);
+        if flushes && self.health.report_later(self.intake.flush()).is_none() {
             return false;
         }
         dead.may_miss.fetch_and(!is_full, Relaxed);
@@ -339,14 +345,14 @@ impl Work {
     }
 
     fn rest(&self, effort: Effort) -> Duration {
-        self.pace.get().filter(|_| effort < Effort::Urgent).map_or(Duration::ZERO, |pace| pace.rest())
+        self.pace.get().filter(|_| effort < Effort::Clearing).map_or(Duration::ZERO, |pace| pace.rest())
     }
 
     fn charged<T>(&self, effort: Effort, work: impl FnOnce() -> T) -> T {
         let began = Instant::now();
         let result = work();
         if let Some(pace) = self.pace.get() {
-            pace.charge(began.elapsed(), effort >= Effort::Urgent);
+            pace.charge(began.elapsed(), effort >= Effort::Clearing);
         }
         result
     }

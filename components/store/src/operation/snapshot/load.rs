@@ -22,14 +22,15 @@ use types::{
 
 use super::{
     SnapshotWorker,
+    load_files::CLEARING,
     send::read_header,
     source::{Batch, Source},
 };
 use crate::{
     apply::load::overtaken,
     disk::has_no_rows,
-    error::Result,
-    limits::{LOAD_LOOK_INTERVAL, LOAD_WAIT_MAX, LOADS_SENT_MAX},
+    error::{Error, Result},
+    limits::{LOAD_BYTES_MIN, LOAD_LOOK_INTERVAL, LOAD_WAIT_MAX, LOADS_SENT_MAX},
     mail::{RaftMail, SnapshotMail, Wanted},
     message::SnapshotHeader,
     request::{Admitted, Proposal, Responder},
@@ -72,12 +73,16 @@ impl SnapshotWorker {
         for batch in std::mem::take(&mut self.loads.waiting) {
             let (loads, region_id) = (&mut self.loads, batch.proposal.context.region_id);
             let sent_max = if self.parts.ledger.is_tight() { 1 } else { LOADS_SENT_MAX };
-            let has_turn = loads.sent.len() < sent_max
+            let is_small = batch.size_bytes < self.parts.ledger.slice_bytes(LOAD_BYTES_MIN);
+            let has_turn = (is_small || loads.sent.len() < sent_max)
                 && !loads.sent.contains_key(&region_id)
                 && !loads.proposed.contains(&region_id);
             let is_applying = |state: &ViewState| state.applied.index < state.last.index;
             if !has_turn {
                 loads.waiting.push_back(batch);
+            } else if is_small {
+                // Out of turn it would take the index of a file.
+                self.propose_batch(now, batch);
             } else if now < batch.arrived + LOAD_WAIT_MAX
                 && self.parts.views.find(region_id).is_some_and(|view| view.read(is_applying))
             {
@@ -86,7 +91,7 @@ impl SnapshotWorker {
             } else if let Some(plan) = self.prepare(now, &batch) {
                 self.send_files(now, batch, plan);
             } else {
-                self.propose_batch(now, batch);
+                self.log_instead(now, batch);
             }
         }
     }
@@ -193,15 +198,18 @@ impl SnapshotWorker {
     /// Ends the other transfers of a file that one peer cannot take.
     pub(super) fn on_file_failed(&mut self, region_id: RegionId, reason: &str) {
         let Some(Sent { batch, transfers, .. }) = self.loads.sent.remove(&region_id) else { return };
-        tracing::debug!(region = region_id.0, reason, "a load goes through the log");
         self.sending.retain(|id, _| !transfers.contains(id));
-        self.propose_batch(self.parts.clock.monotonic(), batch);
+        if reason == CLEARING {
+            return batch.proposal.responder.reply(Err(Error::busy(CLEARING)));
+        }
+        tracing::debug!(region = region_id.0, reason, "a load goes through the log");
+        self.log_instead(self.parts.clock.monotonic(), batch);
     }
 
     pub(super) fn on_loaded(&mut self, now: Instant, region_id: RegionId, overtaken: Option<Box<Admitted>>) {
         self.loads.proposed.remove(&region_id);
         if let Some(batch) = overtaken {
-            self.propose_batch(now, *batch);
+            self.log_instead(now, *batch);
         }
     }
 
@@ -229,8 +237,12 @@ impl SnapshotWorker {
     }
 
     /// Its entry also takes the index of a file that some peers have staged in vain, which lets them delete it.
-    fn propose_batch(&mut self, now: Instant, mut batch: Admitted) {
+    fn log_instead(&mut self, now: Instant, batch: Admitted) {
         metrics::counter!(telemetry::names::LOADS_LOGGED).increment(1);
+        self.propose_batch(now, batch);
+    }
+
+    fn propose_batch(&mut self, now: Instant, mut batch: Admitted) {
         let (region_id, mailbox) =
             (batch.proposal.context.region_id, Arc::clone(&self.parts.router.snapshot));
         let answer = move |client: Responder<Outcome>, result, token| {

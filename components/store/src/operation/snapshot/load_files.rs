@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 
+use kv::rows::RegionRows;
 use types::{Index, Instant, RegionId};
 
 use super::SnapshotWorker;
@@ -13,6 +14,9 @@ use crate::{
     limits::{LOAD_FILES_MAX, LOAD_SWEEP_INTERVAL},
     message::SnapshotHeader,
 };
+
+/// The refusal of a file that is worth another attempt.
+pub(super) const CLEARING: &str = "a store still drops the deleted keys of the range";
 
 #[derive(Default)]
 pub(super) struct LoadFiles {
@@ -59,6 +63,11 @@ impl SnapshotWorker {
             "too many files of loads are here"
         } else if header.size_bytes > self.parts.spare_bytes() {
             "the disk has too little free space"
+        } else if RegionRows::new(header.region.id, &header.region.range)
+            .ranges()
+            .any(|rows| self.parts.kv.clears_for_files(&rows.start_key, &rows.end_key))
+        {
+            CLEARING
         } else {
             return Ok(());
         };

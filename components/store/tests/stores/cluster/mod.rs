@@ -57,6 +57,8 @@ pub(crate) struct Cluster {
     snapshot_delay: Arc<SnapshotDelay>,
     /// True while the engines report too many files in level 0.
     pub(crate) is_crowded: Arc<AtomicBool>,
+    /// Whether all stores let files wait for the compaction of a deleted range.
+    pub(crate) is_clearing: Arc<AtomicBool>,
     compared_commits: Arc<AtomicU64>,
     cut: BTreeSet<StoreId>,
     /// Connections that lose all messages, each in one direction.
@@ -170,6 +172,7 @@ impl Cluster {
             engine: kv,
             delay: Arc::clone(&self.snapshot_delay),
             is_crowded: Arc::clone(&self.is_crowded),
+            is_clearing: Arc::clone(&self.is_clearing),
             pass: Box::new(move |nanos| time.pass(Duration::from_nanos(nanos))),
             fuse: Arc::clone(&fuse),
         });
@@ -288,6 +291,7 @@ impl Cluster {
             time: Arc::default(),
             snapshot_delay: Arc::default(),
             is_crowded: Arc::default(),
+            is_clearing: Arc::default(),
             compared_commits: Arc::default(),
             cut: BTreeSet::new(),
             cut_links: BTreeSet::new(),
