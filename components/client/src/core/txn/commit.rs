@@ -164,9 +164,12 @@ impl<C: Cluster> Transaction<C> {
             // A region forgets commits below its safe point, and then refuses this read.
             Ok(_) => {
                 let at = ReadAt { ts: request.start_ts, ignores_locks: true, ..ReadAt::default() };
-                Err(read(&self.cluster, TxnQuery::Get { at, keys })
-                    .await
-                    .map_or_else(undetermined, |_| error))
+                Err(match read(&self.cluster, TxnQuery::Get { at, keys }).await {
+                    Ok(_) => error,
+                    // A restore's own range refuses its reads. The first cause tells whether another attempt is worthwhile.
+                    Err(TxnError::Request(_)) => undetermined(error),
+                    Err(refusal) => undetermined(refusal),
+                })
             }
             // The store refuses every request of this transaction, for its keys or its kind.
             Err(again @ TxnError::Refused(_)) if again == error => Err(error),
@@ -214,10 +217,11 @@ mod tests {
     use std::time::Duration;
 
     use futures::FutureExt;
+    use types::KeyRange;
 
     use super::*;
     use crate::core::{
-        Reply, Work,
+        RegionError, Reply, Work,
         txn::{TxnOptions, TxnWork, fake::Fake},
     };
 
@@ -246,5 +250,36 @@ mod tests {
         assert!(
             matches!(txn.commit().now_or_never(), Some(Err(TxnError::Request(error))) if is_excess(&error))
         );
+    }
+
+    /// The range of a restore on a busy store: it takes no prewrite now, and no read before the restore ends.
+    struct Restoring;
+
+    fn busy() -> Cause {
+        Cause::Region(RegionError::Busy { reason: "compactions".to_owned(), retry_after: Duration::ZERO })
+    }
+
+    impl Fake for Restoring {
+        fn latest_ts(&self) -> Timestamp {
+            Timestamp(1)
+        }
+
+        fn answer(&self, work: Work) -> crate::Result<Reply> {
+            let Work::Txn(TxnWork::Write(command)) = work else {
+                return Err(Error::Failed(Cause::Refused("a restore has not ended".to_owned())));
+            };
+            if matches!(*command, TxnCommand::Prewrite(_)) {
+                return Err(Error::Failed(busy()));
+            }
+            let rolled_back = TxnOutcome::Secondaries { locks: Vec::new(), commit_ts: Timestamp::ZERO };
+            Ok(Reply::Parts(vec![(KeyRange::ALL, Reply::Written(rolled_back.into()))]))
+        }
+    }
+
+    #[test]
+    fn a_commit_whose_outcome_cannot_be_read_keeps_its_own_cause() {
+        let mut txn = Transaction::begin(Restoring, TxnOptions::default()).now_or_never().unwrap().unwrap();
+        txn.put("k", "v");
+        assert_eq!(txn.commit().now_or_never(), Some(Err(TxnError::Request(Error::Undetermined(busy())))));
     }
 }
