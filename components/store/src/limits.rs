@@ -207,6 +207,11 @@ pub(crate) const LOADS_REMEMBERED_MAX: usize = 64;
 pub(crate) const LOAD_WAIT_MAX: Duration = Duration::from_millis(100);
 pub(crate) const LOAD_LOOK_INTERVAL: Duration = Duration::from_millis(5);
 
+/// The time for which a leader keeps a load while a store drops deleted keys, and the pause between its offers. It is below a client's
+/// timeout, and ten such attempts outlast that work.
+pub(crate) const LOAD_HOLD_MAX: Duration = Duration::from_secs(1);
+pub(crate) const LOAD_PAUSE: Duration = Duration::from_millis(150);
+
 /// The interval at which a store looks for files of loads that no entry needs any more.
 pub(crate) const LOAD_SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 

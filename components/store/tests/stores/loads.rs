@@ -128,14 +128,17 @@ fn a_small_batch_waits_for_the_file_before_it() {
 }
 
 #[test]
-fn a_batch_is_refused_as_busy_while_a_store_drops_the_deleted_keys_below_it() {
+fn a_batch_waits_and_is_then_refused_as_busy_while_a_store_drops_the_deleted_keys_below_it() {
     let mut cluster = three_voters();
     let before = ingest_counts(&cluster);
     cluster.is_clearing.store(true, std::sync::atomic::Ordering::Relaxed);
     assert!(matches!(load(&mut cluster, batch("a")), Err(Error::Busy { .. })));
     assert_eq!(counts_of(&cluster, "a"), [0; 3]);
+    let pending = start_load(&mut cluster, batch("a"));
+    cluster.advance(SECOND / 2);
     cluster.is_clearing.store(false, std::sync::atomic::Ordering::Relaxed);
-    assert_eq!(load(&mut cluster, batch("a")), Ok(Outcome::Done));
+    cluster.advance(SECOND);
+    assert_eq!(cluster.finish(pending), Ok(Outcome::Done));
     assert_eq!((counts_of(&cluster, "a"), ingest_counts(&cluster)), ([40; 3], before.map(|it| it + 1)));
     check_no_files(&mut cluster);
 }

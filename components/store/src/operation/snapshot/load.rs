@@ -30,7 +30,7 @@ use crate::{
     apply::load::overtaken,
     disk::has_no_rows,
     error::{Error, Result},
-    limits::{LOAD_BYTES_MIN, LOAD_LOOK_INTERVAL, LOAD_WAIT_MAX, LOADS_SENT_MAX},
+    limits::{LOAD_BYTES_MIN, LOAD_HOLD_MAX, LOAD_LOOK_INTERVAL, LOAD_PAUSE, LOAD_WAIT_MAX, LOADS_SENT_MAX},
     mail::{RaftMail, SnapshotMail, Wanted},
     message::SnapshotHeader,
     request::{Admitted, Proposal, Responder},
@@ -45,6 +45,8 @@ pub(super) struct Loads {
     sent: BTreeMap<RegionId, Sent>,
     /// The regions whose load, or its batch, is on its way through the log.
     proposed: BTreeSet<RegionId>,
+    /// No file is offered before this time, because a store has asked for patience.
+    paused_until: Instant,
     pub(super) next_look: Option<Instant>,
 }
 
@@ -69,12 +71,12 @@ struct Plan {
 
 impl SnapshotWorker {
     pub(super) fn start_loads(&mut self, now: Instant) {
-        self.loads.next_look = None;
+        self.loads.next_look = Some(self.loads.paused_until).filter(|until| now < *until);
         for batch in std::mem::take(&mut self.loads.waiting) {
             let (loads, region_id) = (&mut self.loads, batch.proposal.context.region_id);
             let sent_max = if self.parts.ledger.is_tight() { 1 } else { LOADS_SENT_MAX };
             let is_small = batch.size_bytes < self.parts.ledger.slice_bytes(LOAD_BYTES_MIN);
-            let has_turn = (is_small || loads.sent.len() < sent_max)
+            let has_turn = (is_small || (loads.sent.len() < sent_max && loads.paused_until <= now))
                 && !loads.sent.contains_key(&region_id)
                 && !loads.proposed.contains(&region_id);
             let is_applying = |state: &ViewState| state.applied.index < state.last.index;
@@ -199,11 +201,16 @@ impl SnapshotWorker {
     pub(super) fn on_file_failed(&mut self, region_id: RegionId, reason: &str) {
         let Some(Sent { batch, transfers, .. }) = self.loads.sent.remove(&region_id) else { return };
         self.sending.retain(|id, _| !transfers.contains(id));
-        if reason == CLEARING {
+        let now = self.parts.clock.monotonic();
+        if reason == CLEARING && now < batch.arrived + LOAD_HOLD_MAX {
+            self.loads.paused_until = now + LOAD_PAUSE;
+            self.loads.next_look = Some(self.loads.paused_until);
+            return self.loads.waiting.push_front(batch);
+        } else if reason == CLEARING {
             return batch.proposal.responder.reply(Err(Error::busy(CLEARING)));
         }
         tracing::debug!(region = region_id.0, reason, "a load goes through the log");
-        self.log_instead(self.parts.clock.monotonic(), batch);
+        self.log_instead(now, batch);
     }
 
     pub(super) fn on_loaded(&mut self, now: Instant, region_id: RegionId, overtaken: Option<Box<Admitted>>) {
