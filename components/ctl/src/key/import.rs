@@ -14,7 +14,7 @@ use xxhash_rust::xxh3::xxh3_128_with_seed;
 
 use super::{
     file::{Format, RowReader},
-    upload::Upload,
+    upload::{Order, Upload},
 };
 use crate::{
     Changing, Code, Failure, Result,
@@ -105,7 +105,7 @@ pub(super) async fn run(Args { file, format, rate, keyspace, changing }: Args) -
     let flawed =
         |flaw: Flaw| Failure::new(Code::Usage, format!("{name}, line {}: {}", flaw.line, flaw.cause));
     let source = open(&file).map_err(unreadable)?;
-    let survey = survey(&source, format, &keyspace)
+    let survey = survey(&source, format, &keyspace, true)
         .map_err(|flaw| flawed(flaw).hint("nothing was written: correct the file, and repeat the command"))?;
     let context = changing.endpoints.context()?;
     let client = keyspace.client(&context).await?;
@@ -130,11 +130,12 @@ pub(super) async fn run(Args { file, format, rate, keyspace, changing }: Args) -
     if Box::pin(presplit::split(&context, client.cluster_id(), "import", &split_keys)).await.is_err() {
         print_error("WARNING: the range could not be split in advance, so stores split it as it grows.");
     }
+    let order = Order { superseded: survey.superseded, ascends: survey.ascends, bounds };
     // Only the batches of ascending keys find their ranges empty.
-    let (client, progress) =
-        (if survey.ascends { client.for_loading() } else { client }, Progress::default());
+    let loads = order.is_sorted(survey.row_count, survey.size_bytes);
+    let (client, progress) = (if loads { client.for_loading() } else { client }, Progress::default());
     // Unless it loads, a client of transactions divides each batch, and commits the parts together.
-    let at_once = if client.is_transactional() && !survey.ascends { 1 } else { BATCHES_MAX };
+    let at_once = if client.is_transactional() && !loads { 1 } else { BATCHES_MAX };
     let (written_count, expired_count) = Default::default();
     let upload = Upload {
         client: &client,
@@ -145,8 +146,7 @@ pub(super) async fn run(Args { file, format, rate, keyspace, changing }: Args) -
         expired_count,
     };
     progress.begin("importing", survey.size_bytes);
-    watch(&progress, upload.run(move || rows_of(source, format), survey.superseded, bounds, flawed))
-        .await??;
+    watch(&progress, upload.run(move || rows_of(source, format), order, flawed)).await??;
     let (written_count, expired_count) = (upload.written_count.get(), upload.expired_count.get());
     let expired = if expired_count == 0 {
         String::new()
@@ -179,15 +179,17 @@ fn rows_of<R: io::Read + Seek>(
     RowReader::new(source, format)
 }
 
+/// The keys of an export ascend, so it needs no memory for each row. At the first key that does not, the pass begins again.
 fn survey(
     source: &File,
     format: Option<Format>,
     keyspace: &KeyspaceArgs,
+    ascends: bool,
 ) -> std::result::Result<Survey, Flaw> {
     let is_txn = keyspace.is_txn() || !keyspace.is_named();
     let mut rows = rows_of(source, format)?;
-    let mut survey = Survey { skipped_count: rows.skipped_count, ..Survey::default() };
-    let (mut last_key, mut ascends) = (Bytes::new(), true);
+    let mut survey = Survey { skipped_count: rows.skipped_count, ascends, ..Survey::default() };
+    let (mut last_key, seed, mut marks) = (Bytes::new(), RandomState::new().hash_one(0), Vec::new());
     while let Some(row) = rows.read()? {
         survey.row_count += 1;
         survey.size_bytes += row.pair.size_bytes();
@@ -201,27 +203,24 @@ fn survey(
             survey.refused =
                 row.check(&stored_key, is_txn).err().map(|cause| Flaw { line: rows.line, cause });
         }
-        ascends &= survey.row_count == 1 || last_key < row.pair.key;
+        if !ascends {
+            marks.push(xxh3_128_with_seed(&row.pair.key, seed) << ROW_BITS | u128::from(rows.count));
+        } else if survey.row_count > 1 && row.pair.key <= last_key {
+            return self::survey(source, format, keyspace, false);
+        }
         if survey.size_bytes >= survey.samples.last().map_or(0, |(_, end)| *end) + SAMPLE_BYTES {
             survey.samples.push((Bytes::copy_from_slice(&row.pair.key), survey.size_bytes));
         }
         last_key = row.pair.key;
     }
-    // The keys of an export ascend, so it needs no memory for each row.
-    if !ascends {
-        survey.superseded = find_superseded(rows_of(source, format)?)?;
-    }
-    Ok(Survey { ascends, ..survey })
+    Ok(Survey { superseded: find_superseded(marks), ..survey })
 }
 
-fn find_superseded(mut rows: RowReader<&File>) -> std::result::Result<Vec<u64>, Flaw> {
-    let (seed, mut marks) = (RandomState::new().hash_one(0), Vec::new());
-    while let Some(row) = rows.read()? {
-        marks.push(xxh3_128_with_seed(&row.pair.key, seed) << ROW_BITS | u128::from(rows.count));
-    }
+/// Takes the hash of each row's key, with the number of the row behind it.
+fn find_superseded(mut marks: Vec<u128>) -> Vec<u64> {
     marks.sort_unstable();
     let earlier = marks.windows(2).filter(|pair| pair[0] >> ROW_BITS == pair[1] >> ROW_BITS);
     let mut numbers: Vec<_> = earlier.flat_map(|pair| u64::try_from(pair[0] % (1 << ROW_BITS))).collect();
     numbers.sort_unstable();
-    Ok(numbers)
+    numbers
 }

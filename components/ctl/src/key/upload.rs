@@ -1,6 +1,9 @@
 //! The last pass of an import: a thread reads the file, while several batches are on their way to the stores.
+//!
+//! Keys in random order would give each batch a few rows for every region, and stores a search for each key. So the rows of an
+//! unsorted file are sorted in windows.
 
-use std::{cell::Cell, fs::File, time::Instant};
+use std::{cell::Cell, fs::File, io::Read, time::Instant};
 
 use backup::Progress;
 use client::{Bytes, Client, Pair, core::Work};
@@ -15,6 +18,11 @@ use crate::{Failure, Moment, Result, lines::Flaw, request::patiently, units};
 const BATCH_BYTES: u64 = 4 << 20;
 const BATCH_PAIRS: usize = 65_536;
 
+/// The memory of the rows that are sorted together.
+const WINDOW_BYTES: u64 = 256 << 20;
+/// The memory of a row beside its key and value.
+const ROW_BYTES: u64 = 128;
+
 type Batch = std::result::Result<Vec<Row>, Flaw>;
 
 pub(super) struct Upload<'a> {
@@ -28,20 +36,36 @@ pub(super) struct Upload<'a> {
     pub(super) expired_count: Cell<u64>,
 }
 
+/// The order in which the rows of a file are written.
+pub(super) struct Order {
+    /// The numbers of the rows whose keys come again, ascending. They are left out.
+    pub(super) superseded: Vec<u64>,
+    pub(super) ascends: bool,
+    /// A batch has no keys on both sides of one of these.
+    pub(super) bounds: Vec<Bytes>,
+}
+
+impl Order {
+    /// Returns whether the keys of a file of this size are written in ascending order.
+    pub(super) fn is_sorted(&self, row_count: u64, size_bytes: u64) -> bool {
+        self.ascends || size_bytes + row_count * ROW_BYTES <= WINDOW_BYTES
+    }
+}
+
 impl Upload<'_> {
-    /// Writes all rows but those with the ascending numbers of `superseded`. A batch begins at each key of `bounds`.
     pub(super) async fn run(
         &self,
         open: impl FnOnce() -> std::result::Result<RowReader<File>, Flaw> + Send + 'static,
-        superseded: Vec<u64>,
-        bounds: Vec<Bytes>,
+        order: Order,
         flawed: impl Fn(Flaw) -> Failure,
     ) -> Result<()> {
         let batch_bytes =
             Some(self.bytes_per_second).filter(|rate| *rate > 0).unwrap_or(u64::MAX).min(BATCH_BYTES);
         let (sender, mut receiver) = mpsc::channel(1);
         let reader = std::thread::spawn(move || {
-            let read = open().and_then(|rows| send_batches(rows, &superseded, &bounds, batch_bytes, &sender));
+            let window_bytes = if order.ascends { 0 } else { WINDOW_BYTES };
+            let send = |batch| sender.blocking_send(Ok(batch)).is_ok();
+            let read = open().and_then(|rows| send_batches(rows, &order, [window_bytes, batch_bytes], send));
             drop(read.map_err(|flaw| sender.blocking_send(Err(flaw))));
         });
         let (began, mut pacer) = (Instant::now(), Pacer::default());
@@ -73,28 +97,65 @@ impl Upload<'_> {
     }
 }
 
-/// Ends early if nobody takes the batches any more.
+/// Ends early if `send` returns false.
 fn send_batches(
-    mut rows: RowReader<File>,
-    superseded: &[u64],
-    bounds: &[Bytes],
-    batch_bytes: u64,
-    sender: &mpsc::Sender<Batch>,
+    mut rows: RowReader<impl Read>,
+    Order { superseded, bounds, .. }: &Order,
+    [window_bytes, batch_bytes]: [u64; 2],
+    mut send: impl FnMut(Vec<Row>) -> bool,
 ) -> std::result::Result<(), Flaw> {
-    let (mut batch, mut bytes) = (Vec::new(), 0);
-    while let Some(row) = rows.read()? {
-        let is_full = bytes >= batch_bytes || batch.len() == BATCH_PAIRS;
-        if is_full || bounds.binary_search(&row.pair.key).is_ok() {
-            bytes = 0;
-            if sender.blocking_send(Ok(std::mem::take(&mut batch))).is_err() {
-                return Ok(());
+    let (mut window, mut batch, mut bytes, mut last_part) = (Vec::new(), Vec::new(), 0, 0);
+    loop {
+        let mut held_bytes = 0;
+        while held_bytes <= window_bytes
+            && let Some(row) = rows.read()?
+        {
+            if superseded.binary_search(&rows.count).is_err() {
+                held_bytes += row.pair.size_bytes() + ROW_BYTES;
+                window.push(row);
             }
         }
-        if superseded.binary_search(&rows.count).is_err() {
+        window.sort_unstable_by(|left, right| left.pair.key.cmp(&right.pair.key));
+        #[expect(clippy::iter_with_drain, reason = "the next window takes the same memory")]
+        for row in window.drain(..) {
+            let part = bounds.partition_point(|bound| *bound <= row.pair.key);
+            let is_full = bytes >= batch_bytes || batch.len() == BATCH_PAIRS;
+            if (std::mem::replace(&mut last_part, part) != part || is_full) && !batch.is_empty() {
+                bytes = 0;
+                if !send(std::mem::take(&mut batch)) {
+                    return Ok(());
+                }
+            }
             bytes += row.pair.size_bytes();
             batch.push(row);
         }
+        if held_bytes <= window_bytes {
+            send(batch);
+            return Ok(());
+        }
     }
-    drop(sender.blocking_send(Ok(batch)));
-    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_window_is_sorted_and_no_batch_crosses_a_bound() {
+        let file = "key,value\nd,1\nb,2\nf,3\na,4\ne,5\nb,6\nc,7\n";
+        let order = Order { superseded: vec![2], ascends: false, bounds: vec!["c".into()] };
+        let batches_of = |window_bytes, batch_bytes| {
+            let (rows, mut texts) = (RowReader::new(file.as_bytes(), None).unwrap(), Vec::new());
+            let send = |batch: Vec<Row>| {
+                let bytes = batch.iter().flat_map(|row| [row.pair.key[0], row.pair.value[0]]);
+                texts.push(String::from_utf8(bytes.collect()).unwrap());
+                true
+            };
+            send_batches(rows, &order, [window_bytes, batch_bytes], send).unwrap();
+            texts
+        };
+        assert_eq!(batches_of(WINDOW_BYTES, 6), ["a4b6", "c7d1e5", "f3"]);
+        assert_eq!(batches_of(3 * ROW_BYTES, 100), ["a4", "d1f3", "b6", "c7e5"]);
+        assert_eq!(batches_of(0, 100), ["d1f3", "a4", "e5", "b6", "c7"]);
+    }
 }
