@@ -9,7 +9,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use bytes::Bytes;
 use placement::AllocateTimestamps;
 use store::RequestContext;
-use types::{Query, Region, RegionId};
+use types::{PeerRole, Query, Region, RegionId};
 
 use super::Figures;
 use crate::{
@@ -121,7 +121,7 @@ impl Probes {
         let write = |filling| failing_swap(region_id, key_in(&probed.region), filling);
         let bodies = if region_id == RegionId::PLACEMENT {
             vec![CallBody::Placement(AllocateTimestamps { count: 1 }.into())]
-        } else if (!has_placement || is_alone(world, host)) && has_journal(world, host, region_id) {
+        } else if (!has_placement || lacks_placement(world, host, &probed.region)) && has_journal(world, host, region_id) {
             // Large writes would fill the store's memory while they wait for placement.
             vec![write(self.filling.slice(..1)), read_of(&probed.region)]
         } else {
@@ -145,10 +145,15 @@ impl Probes {
     }
 }
 
-/// Returns whether a host reaches no other one. A region whose only voter is there has its majority, but no placement.
-fn is_alone(world: &World, host: HostId) -> bool {
-    world.hosts().all(|other| other == host || !world.are_connected(host, other))
-        && world.leader_of(RegionId::PLACEMENT).is_none_or(|(leader, _)| leader != host)
+/// Returns whether a region's only voter has no link to a placement leader. It has its majority, but no timestamps, and no other
+/// store to hand over to.
+fn lacks_placement(world: &World, host: HostId, region: &Region) -> bool {
+    let reaches = |other| other == host || world.are_connected(host, other);
+    let reaches_placement = match world.leader_of(RegionId::PLACEMENT) {
+        Some((leader, _)) => reaches(leader),
+        None => world.hosts().any(|other| other != host && reaches(other)),
+    };
+    !reaches_placement && region.peers.iter().filter(|peer| peer.role != PeerRole::Learner).count() == 1
 }
 
 /// Returns whether a region has ever had keys of a feed.
