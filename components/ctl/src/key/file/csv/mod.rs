@@ -5,6 +5,7 @@ mod sense;
 use std::io::{self, Read, Write};
 
 use csv_core::{ReadRecordResult, ReaderBuilder};
+use memchr::{memchr, memchr_iter};
 use types::StoredPair;
 
 use super::{
@@ -112,7 +113,7 @@ impl CsvReader {
                 continue;
             }
             let line = lines.number;
-            let cells = self.cells(first, lines)?;
+            let cells = self.bare_cells(&first).map_or_else(|| self.cells(first, lines), Ok)?;
             if let Some(fields) =
                 self.fields(cells, line, lines.is_terminated).map_err(|cause| Flaw { line, cause })?
             {
@@ -120,6 +121,17 @@ impl CsvReader {
             }
         }
         Ok(None)
+    }
+
+    /// Returns the cells of a line that has no quotes, and so needs no parser. That would take a third of an import's time.
+    fn bare_cells(&self, line: &str) -> Option<Vec<Cell>> {
+        let row = line.strip_suffix('\n').filter(|row| memchr(b'"', row.as_bytes()).is_none())?;
+        let row = row.strip_suffix('\r').unwrap_or(row);
+        let ends = memchr_iter(self.header.delimiter, row.as_bytes()).chain([row.len()]);
+        let cells = Vec::from_iter(ends.take(CELLS_MAX).scan(0, |start, end| {
+            Some(Cell { text: row[std::mem::replace(start, end + 1)..end].to_owned(), is_quoted: false })
+        }));
+        (cells.len() < CELLS_MAX).then_some(cells)
     }
 
     /// Returns the cells of the row that begins with the line `text`. A quoted cell may go on in further lines.

@@ -1,5 +1,7 @@
 //! The sense of a row: it is data, plainly none, or refused because it may be either. Quotes say that a cell is meant as it is.
 
+use memchr::{memchr, memchr_iter};
+
 use super::{Cell, CsvReader};
 use crate::key::file::{
     Fields,
@@ -209,7 +211,7 @@ impl Cell {
             }
             () if NULLS.contains(&text) => "may stand for a missing one",
             () if is_error(text) => "is the error of a spreadsheet",
-            () if text.contains('+')
+            () if memchr(b'+', text.as_bytes()).is_some()
                 && (text.contains("E+") || text.contains("e+"))
                 && text.replace(',', ".").parse::<f64>().is_ok() =>
             {
@@ -227,7 +229,7 @@ impl Cell {
                 || matches!(rest.as_bytes(), [b'0'..=b'3', b'0'..=b'7', b'0'..=b'7', ..])
                 || (is_between_tabs && rest.starts_with(TAB_ESCAPES))
         };
-        let mut rests = self.text.match_indices('\\').map(|(at, _)| &self.text[at + 1..]);
+        let mut rests = memchr_iter(b'\\', self.text.as_bytes()).map(|at| &self.text[at + 1..]);
         !self.is_quoted && (self.text == r"\x" || rests.any(is_escape))
     }
 
