@@ -14,8 +14,8 @@ use super::{Effort, Reclaimer, oldest_snapshot};
 
 /// The longest wait of files for one deletion. It is well within the patience of a restore or an import.
 const WAIT_MAX: Duration = Duration::from_secs(10);
-/// The part of a table from which deleted bytes are worth a wait.
-const TABLE_PART: u64 = 8;
+/// The part of a table from which deleted bytes are worth a wait. That takes half a second at least, because followers apply late.
+const TABLE_PART: u64 = 2;
 
 /// The last pass that files have asked for.
 #[derive(Clone, Copy, Default)]
