@@ -13,8 +13,8 @@ use types::{KeyspacePart, memcomparable::encode_key};
 use xxhash_rust::xxh3::xxh3_128_with_seed;
 
 use super::{
-    file::{Format, RowReader},
-    upload::{Order, Upload},
+    file::{Format, Row, RowReader},
+    upload::{Order, Rows, Upload, fit_one_window},
 };
 use crate::{
     Changing, Code, Failure, Result,
@@ -62,6 +62,8 @@ struct Survey {
     /// The numbers of the rows whose keys come again, ascending.
     superseded: Vec<u64>,
     ascends: bool,
+    /// The rows of an unsorted file that fits into one window. Nothing could be written during a second pass over it.
+    kept: Option<Vec<Row>>,
     /// Some keys, each with the bytes of the file up to its row.
     samples: Vec<(Bytes, u64)>,
 }
@@ -132,7 +134,13 @@ pub(super) async fn run(Args { file, format, rate, keyspace, changing }: Args) -
     }
     let order = Order { superseded: survey.superseded, ascends: survey.ascends, bounds };
     // Only the batches of ascending keys find their ranges empty.
-    let loads = order.is_sorted(survey.row_count, survey.size_bytes);
+    let loads = survey.ascends || survey.kept.is_some();
+    let reopen = move || -> std::result::Result<Rows, Flaw> {
+        match survey.kept {
+            Some(rows) => Ok(Box::new(rows.into_iter().map(Ok))),
+            None => Ok(Box::new(rows_of(source, format)?)),
+        }
+    };
     let (client, progress) = (if loads { client.for_loading() } else { client }, Progress::default());
     // Unless it loads, a client of transactions divides each batch, and commits the parts together.
     let at_once = if client.is_transactional() && !loads { 1 } else { BATCHES_MAX };
@@ -146,7 +154,7 @@ pub(super) async fn run(Args { file, format, rate, keyspace, changing }: Args) -
         expired_count,
     };
     progress.begin("importing", survey.size_bytes);
-    watch(&progress, upload.run(move || rows_of(source, format), order, flawed)).await??;
+    watch(&progress, upload.run(reopen, order, flawed)).await??;
     let (written_count, expired_count) = (upload.written_count.get(), upload.expired_count.get());
     let expired = if expired_count == 0 {
         String::new()
@@ -188,7 +196,8 @@ fn survey(
 ) -> std::result::Result<Survey, Flaw> {
     let is_txn = keyspace.is_txn() || !keyspace.is_named();
     let mut rows = rows_of(source, format)?;
-    let mut survey = Survey { skipped_count: rows.skipped_count, ascends, ..Survey::default() };
+    let kept = (!ascends).then(Vec::new);
+    let mut survey = Survey { skipped_count: rows.skipped_count, ascends, kept, ..Survey::default() };
     let (mut last_key, seed, mut marks) = (Bytes::new(), RandomState::new().hash_one(0), Vec::new());
     while let Some(row) = rows.read()? {
         survey.row_count += 1;
@@ -211,7 +220,11 @@ fn survey(
         if survey.size_bytes >= survey.samples.last().map_or(0, |(_, end)| *end) + SAMPLE_BYTES {
             survey.samples.push((Bytes::copy_from_slice(&row.pair.key), survey.size_bytes));
         }
-        last_key = row.pair.key;
+        survey.kept.take_if(|_| !fit_one_window(survey.row_count, survey.size_bytes));
+        match &mut survey.kept {
+            Some(kept) => kept.push(row),
+            None => last_key = row.pair.key,
+        }
     }
     Ok(Survey { superseded: find_superseded(marks), ..survey })
 }

@@ -3,7 +3,7 @@
 //! Keys in random order would give each batch a few rows for every region, and stores a search for each key. So the rows of an
 //! unsorted file are sorted in windows.
 
-use std::{cell::Cell, fs::File, io::Read, time::Instant};
+use std::{cell::Cell, time::Instant};
 
 use backup::Progress;
 use client::{Bytes, Client, Pair, core::Work};
@@ -11,7 +11,7 @@ use futures::{StreamExt, TryStreamExt, stream};
 use tokio::{sync::mpsc, time::sleep};
 use types::{Pacer, WallTime};
 
-use super::file::{Row, RowReader};
+use super::file::Row;
 use crate::{Failure, Moment, Result, lines::Flaw, request::patiently, units};
 
 /// The bytes and the pairs at which a batch is full. It becomes one file on the stores.
@@ -23,6 +23,7 @@ const WINDOW_BYTES: u64 = 256 << 20;
 /// The memory of a row beside its key and value.
 const ROW_BYTES: u64 = 128;
 
+pub(super) type Rows = Box<dyn Iterator<Item = std::result::Result<Row, Flaw>>>;
 type Batch = std::result::Result<Vec<Row>, Flaw>;
 
 pub(super) struct Upload<'a> {
@@ -45,17 +46,15 @@ pub(super) struct Order {
     pub(super) bounds: Vec<Bytes>,
 }
 
-impl Order {
-    /// Returns whether the keys of a file of this size are written in ascending order.
-    pub(super) fn is_sorted(&self, row_count: u64, size_bytes: u64) -> bool {
-        self.ascends || size_bytes + row_count * ROW_BYTES <= WINDOW_BYTES
-    }
+/// Returns whether these rows are sorted together.
+pub(super) fn fit_one_window(row_count: u64, size_bytes: u64) -> bool {
+    size_bytes + row_count * ROW_BYTES <= WINDOW_BYTES
 }
 
 impl Upload<'_> {
     pub(super) async fn run(
         &self,
-        open: impl FnOnce() -> std::result::Result<RowReader<File>, Flaw> + Send + 'static,
+        open: impl FnOnce() -> std::result::Result<Rows, Flaw> + Send + 'static,
         order: Order,
         flawed: impl Fn(Flaw) -> Failure,
     ) -> Result<()> {
@@ -99,18 +98,20 @@ impl Upload<'_> {
 
 /// Ends early if `send` returns false.
 fn send_batches(
-    mut rows: RowReader<impl Read>,
+    rows: Rows,
     Order { superseded, bounds, .. }: &Order,
     [window_bytes, batch_bytes]: [u64; 2],
     mut send: impl FnMut(Vec<Row>) -> bool,
 ) -> std::result::Result<(), Flaw> {
     let (mut window, mut batch, mut bytes, mut last_part) = (Vec::new(), Vec::new(), 0, 0);
+    let mut rows = (1..).zip(rows);
     loop {
         let mut held_bytes = 0;
         while held_bytes <= window_bytes
-            && let Some(row) = rows.read()?
+            && let Some((number, row)) = rows.next()
         {
-            if superseded.binary_search(&rows.count).is_err() {
+            let row = row?;
+            if superseded.binary_search(&number).is_err() {
                 held_bytes += row.pair.size_bytes() + ROW_BYTES;
                 window.push(row);
             }
@@ -139,6 +140,7 @@ fn send_batches(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::key::file::RowReader;
 
     #[test]
     fn each_window_is_sorted_and_no_batch_crosses_a_bound() {
@@ -151,7 +153,7 @@ mod tests {
                 texts.push(String::from_utf8(bytes.collect()).unwrap());
                 true
             };
-            send_batches(rows, &order, [window_bytes, batch_bytes], send).unwrap();
+            send_batches(Box::new(rows), &order, [window_bytes, batch_bytes], send).unwrap();
             texts
         };
         assert_eq!(batches_of(WINDOW_BYTES, 6), ["a4b6", "c7d1e5", "f3"]);

@@ -125,6 +125,14 @@ impl<R: Read> RowReader<R> {
     }
 }
 
+impl<R: Read> Iterator for RowReader<R> {
+    type Item = Result<Row, Flaw>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        self.read().transpose()
+    }
+}
+
 impl<W: Write> RowWriter<W> {
     pub(super) fn new(format: Format, sink: W) -> RowWriter<W> {
         RowWriter { format, sink, has_begun: false }
