@@ -122,6 +122,10 @@ fn parse_text(text: &str) -> Result<Vec<u8>, String> {
 }
 
 fn text_of(bytes: &[u8]) -> String {
+    // A fold has no branch, so the compiler tests many bytes at once.
+    if bytes.iter().fold(true, |is_plain, byte| is_plain & matches!(byte, b' '..=b'[' | b']'..=b'~')) {
+        return String::from_utf8(bytes.to_vec()).expect("it is ASCII");
+    }
     let mut text = String::with_capacity(bytes.len());
     for chunk in bytes.utf8_chunks() {
         text += &input::escaped(&chunk.valid().replace('\\', r"\\"));

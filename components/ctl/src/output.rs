@@ -1,7 +1,7 @@
 //! Answers as text for people and as JSON for programs.
 
 use std::{
-    io::{Write, stdout},
+    io::{self, BufWriter, Write, stdout},
     time::Duration,
 };
 
@@ -20,6 +20,8 @@ use crate::{
 };
 
 const WATCH_INTERVAL: Duration = Duration::from_secs(1);
+/// The bytes of one write to standard output: what a pipe holds.
+const WRITE_BYTES: usize = 64 << 10;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum Format {
@@ -96,16 +98,14 @@ impl Output {
             return Err(failure.hint("leave them out, or take the bare rows with --no-header"));
         }
         let showing = async {
-            let mut shown = String::new();
+            let mut shown = Vec::new();
             loop {
                 match call().await {
                     Ok(mut answer) => {
                         let gaps = std::mem::take(&mut answer.gaps);
                         let (code, text) = (answer.code, self.text_of(answer)?);
-                        let text = if self.is_json() { escaped_json(&text) } else { escaped_lines(&text) };
-                        let gap = if shown.is_empty() || self.is_json() { "" } else { "\n" };
                         // The reader may have gone away (`| head`), which is no failure.
-                        let is_read = text == shown || writeln!(stdout(), "{gap}{text}").is_ok();
+                        let is_read = text == shown || self.write(&text, !shown.is_empty()).is_ok();
                         if text != shown && (self.output == Format::Jsonl || self.shape.no_header) {
                             gaps.iter().for_each(|gap| print_error(gap));
                         }
@@ -130,28 +130,39 @@ impl Output {
         matches!(self.output, Format::Json | Format::Jsonl)
     }
 
-    fn text_of(&self, answer: Answer) -> Result<String> {
+    fn text_of(&self, answer: Answer) -> Result<Vec<String>> {
         let rows = answer.table.as_ref().and_then(|(field, _)| answer.data[field].as_array());
         if let (Format::Jsonl, Some(rows)) = (self.output, rows) {
             let lines = rows.iter().cloned().map(|mut row| {
                 row["schema"] = answer.data["schema"].clone();
                 row.to_string()
             });
-            return Ok(lines.collect::<Vec<_>>().join("\n"));
+            return Ok(lines.collect());
         }
         if self.is_json() {
-            return Ok(answer.into_json().to_string());
+            return Ok(vec![answer.into_json().to_string()]);
         }
         let table = answer
             .table
             .map(|(_, table)| table.shaped(&self.shape, self.output == Format::Wide))
             .transpose()?;
+        let [head, foot] = [answer.head, answer.foot.join("\n")]
+            .map(|text| Vec::from_iter((!text.is_empty()).then_some(text)));
         if self.shape.no_header {
-            return Ok(table.unwrap_or(answer.head));
+            return Ok(table.unwrap_or(head));
         }
-        let mut parts = vec![answer.head, table.unwrap_or_default(), answer.foot.join("\n")];
-        parts.retain(|part| !part.is_empty());
-        Ok(parts.join("\n\n"))
+        let parts = [head, table.unwrap_or_default(), foot].into_iter().filter(|part| !part.is_empty());
+        Ok(parts.flat_map(|part| [vec![String::new()], part]).flatten().skip(1).collect())
+    }
+
+    fn write(&self, lines: &[String], follows_another: bool) -> io::Result<()> {
+        let mut out = BufWriter::with_capacity(WRITE_BYTES, stdout().lock());
+        let escaped = if self.is_json() { escaped_json } else { escaped_lines };
+        if follows_another && !self.is_json() {
+            writeln!(out)?;
+        }
+        lines.iter().try_for_each(|line| writeln!(out, "{}", escaped(line)))?;
+        out.flush()
     }
 }
 

@@ -62,7 +62,7 @@ impl Table {
     }
 
     /// Returns the lines of the table; none if it has no rows.
-    pub(crate) fn shaped(mut self, shape: &Shape, is_wide: bool) -> Result<String> {
+    pub(crate) fn shaped(mut self, shape: &Shape, is_wide: bool) -> Result<Vec<String>> {
         if let Some(name) = &shape.sort {
             let at = self.find(name.trim_start_matches('-'))?;
             self.rows.sort_by(|one, other| one[at].cmp(&other[at]));
@@ -94,31 +94,34 @@ impl Table {
             .collect()
     }
 
-    fn lines(&self, places: &[usize], has_header: bool) -> String {
-        let header: Vec<Cell> = self.columns.iter().map(|column| column.name().into()).collect();
-        let rows = || (has_header && !self.rows.is_empty()).then_some(&header).into_iter().chain(&self.rows);
+    /// Each line takes the memory of its row, for a scan may have millions.
+    fn lines(self, places: &[usize], has_header: bool) -> Vec<String> {
+        let Table { columns, mut rows } = self;
+        if has_header && !rows.is_empty() {
+            rows.insert(0, columns.iter().map(|column| column.name().into()).collect());
+        }
         let widths: Vec<usize> = places
             .iter()
-            .filter_map(|at| rows().map(|row| row[*at].text.chars().count().max(1)).max())
+            .filter_map(|at| rows.iter().map(|row| row[*at].text.chars().count().max(1)).max())
             .collect();
-        let mut lines = String::new();
-        for (number, row) in rows().enumerate() {
-            lines.extend((number > 0).then_some('\n'));
-            let start = lines.len();
+        let mut lines = Vec::with_capacity(rows.len());
+        let mut line = String::new();
+        for row in rows {
+            line.clear();
             // The spaces before the next text. Those behind the last one are left out.
             let mut gap_len = 0;
             for (at, width) in places.iter().zip(&widths) {
                 // A script counts the fields of a line, so only the last one may be blank, and one of a column without a name.
-                let may_be_blank = places.last() == Some(at) || self.columns[*at].name().is_empty();
+                let may_be_blank = places.last() == Some(at) || columns[*at].name().is_empty();
                 let is_gap = row[*at].text.is_empty() && !may_be_blank;
                 let text = if is_gap { "-" } else { &row[*at].text };
                 let padding = width - text.chars().count();
-                let before = if matches!(self.columns[*at], Column::Right(_)) { padding } else { 0 };
-                lines.extend(repeat_n(' ', gap_len + before));
-                lines += text;
+                let before = if matches!(columns[*at], Column::Right(_)) { padding } else { 0 };
+                line.extend(repeat_n(' ', gap_len + before));
+                line += text;
                 gap_len = padding - before + 2;
             }
-            lines.truncate(start + lines[start..].trim_end().len());
+            lines.push(line.trim_end().to_owned());
         }
         lines
     }
@@ -126,7 +129,7 @@ impl Table {
 
 impl fmt::Display for Table {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.lines(&self.usual_places(false), true))
+        f.write_str(&self.clone().lines(&self.usual_places(false), true).join("\n"))
     }
 }
 
@@ -228,7 +231,7 @@ mod tests {
         assert_eq!(table().to_string(), "STORE     SIZE  ZONE\n9        900 B\n10     7.5 MiB");
         let bare = Shape { no_header: true, ..Shape::default() };
         assert_eq!(
-            table().shaped(&bare, true).expect("no choice"),
+            table().shaped(&bare, true).expect("no choice").join("\n"),
             "9     900 B  -  0.1\n10  7.5 MiB  -  0.1"
         );
     }
@@ -240,7 +243,7 @@ mod tests {
             sort: Some("-size".into()),
             no_header: true,
         };
-        assert_eq!(table().shaped(&shape, false).expect("known columns"), "0.1  10\n0.1  9");
+        assert_eq!(table().shaped(&shape, false).expect("known columns"), ["0.1  10", "0.1  9"]);
         assert!(table().shaped(&Shape { sort: Some("age".into()), ..shape }, false).is_err());
     }
 }
