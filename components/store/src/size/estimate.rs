@@ -67,6 +67,10 @@ impl SizeEstimate {
     /// Counts the writes that a command has added to the batch.
     pub(crate) fn note(&mut self, command: &Command, now: WallTime, before: Before, batch: &KvBatch) {
         let key_count = (batch.len() - before.write_count) as u64;
+        // The time was set back since the proposal, so the command has spared values that the search counts as removed.
+        if matches!(command, Command::RemoveExpired { expired_by, .. } if now < *expired_by) {
+            self.expiring.note(1, now);
+        }
         match command.size_effect() {
             SizeEffect::Writes | SizeEffect::Finishes => {
                 let size_bytes = (batch.size_bytes() - before.size_bytes) as u64;
@@ -113,6 +117,7 @@ impl SizeEstimate {
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
+    use kv::read::Expiries;
     use types::{CompareAndSwap, KeyRange, Pair};
 
     use super::*;
@@ -150,6 +155,18 @@ mod tests {
         apply(&mut estimate, &Command::DeleteRange { range: KeyRange::ALL }, &[(b"u", None)]);
         assert_eq!((estimate.estimate(), estimate.removed_count), (size(108, 5), 5));
         assert!(!estimate.is_rough);
+    }
+
+    #[test]
+    fn values_that_a_removal_has_spared_still_count_as_expiring() {
+        let removal = Command::RemoveExpired { range: KeyRange::ALL, expired_by: WallTime(90_000) };
+        for (now, expected) in [(WallTime(90_000), Expiries::None), (WallTime(10_000), Expiries::Any)] {
+            let (mut estimate, batch) = (SizeEstimate::measured(size(90, 9)), KvBatch::new());
+            estimate.expiring.begin_search();
+            estimate.note(&removal, now, estimate.begin(&batch), &batch);
+            estimate.expiring.on_searched(None, WallTime(u64::MAX));
+            assert_eq!(estimate.expiring.at(now), expected);
+        }
     }
 
     #[test]
