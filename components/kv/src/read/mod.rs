@@ -98,15 +98,22 @@ impl Reading {
         }))
     }
 
-    /// Lets key-only scans and TTL queries pass over large values, as far as the region's `expiries` in the snapshot allow.
+    /// Lets key-only scans pass over large values, as far as the region's `expiries` in the snapshot allow.
     #[must_use]
-    pub fn sparing_values(mut self, expiries: impl Fn() -> Expiries) -> Reading {
+    pub fn sparing_values(mut self, expiries: impl FnOnce() -> Expiries) -> Reading {
         if let Work::Scans(work) = &mut self.0 {
             work.spare_values(|| expiries() != Expiries::Any);
-        } else if let Work::Short(Query::KeyTtl { key }) = &self.0
+        }
+        self
+    }
+
+    /// Does the same for a TTL query. That needs a seek, which costs more than a get from the cache.
+    #[must_use]
+    pub fn sparing_the_disk(self, expiries: impl FnOnce() -> Expiries) -> Reading {
+        if let Work::Short(Query::KeyTtl { key }) = &self.0
             && expiries() == Expiries::None
         {
-            self.0 = Work::LastingTtl(key.clone());
+            return Reading(Work::LastingTtl(key.clone()));
         }
         self
     }

@@ -29,3 +29,53 @@ impl KvSnapshot for WithoutValues<'_> {
         self.0.without_waiting()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use types::{Answer, KeyRange, Query, RegionId};
+
+    use super::*;
+    use crate::{
+        RegionTime, keys,
+        read::{Budget, Expiries, ReadScope, Reading},
+    };
+
+    /// A snapshot with the user key "a", whose value must stay on the disk.
+    struct Large;
+
+    impl KvSnapshot for Large {
+        fn get(&self, _: &[u8]) -> Result<Option<Bytes>> {
+            Err(engine::Error::WouldWait)
+        }
+
+        fn scan(&self, _: &[u8], _: &[u8], _: bool, _: Visit<'_>) -> Result<()> {
+            Err(engine::Error::WouldWait)
+        }
+
+        fn scan_keys(&self, start_key: &[u8], end_key: &[u8], _: bool, visit: Visit<'_>) -> Result<()> {
+            let key = keys::join(keys::user_key(b"a"));
+            if (start_key..end_key).contains(&&key[..]) {
+                _ = visit(&key, &[]);
+            }
+            Ok(())
+        }
+
+        fn without_waiting(&self) -> Box<dyn KvSnapshot + '_> {
+            Box::new(Large)
+        }
+    }
+
+    #[test]
+    fn a_ttl_query_reads_its_value_only_if_it_may_have_an_expiry() {
+        let scope =
+            ReadScope { region_id: RegionId::FIRST, range: &KeyRange::ALL, time: RegionTime::default() };
+        let ttl = |key: &'static str, expiries| {
+            let mut reading =
+                Reading::new(Query::KeyTtl { key: key.into() }).unwrap().sparing_the_disk(|| expiries);
+            reading.advance(&scope, &Large, &mut Budget::new(usize::MAX)).ok().flatten()
+        };
+        assert_eq!(ttl("a", Expiries::None), Some(Answer::Ttl(Some(0))));
+        assert_eq!(ttl("", Expiries::None), Some(Answer::Ttl(None)));
+        assert_eq!(ttl("a", Expiries::Later), None);
+    }
+}

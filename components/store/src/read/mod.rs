@@ -296,7 +296,8 @@ impl ReadWorker {
         let (time, timeout) = (ready.time, ready.read.request.context.timeout);
         let scope = ReadScope { region_id: region.id, range: &region.range, time };
         let mut budget = Budget::new(SHORT_READ_BYTES.min(*slice_bytes));
-        let new = |query| Reading::new(query).map(|it| it.sparing_values(|| round.expiries(region.id, time)));
+        let expiries = || round.expiries(region.id, time);
+        let new = |query| Reading::new(query).map(|it| it.sparing_values(expiries));
         let begun = new(query.clone()).and_then(|mut reading| {
             let is_short = reading.is_short();
             let advanced = match is_short && self.misses.expects_one() {
@@ -308,7 +309,7 @@ impl ReadWorker {
             if is_miss {
                 self.counters.misses.increment(1);
                 self.parts.router.disk_readers.missed_count.fetch_add(1, Ordering::Relaxed);
-                return Ok((new(query)?, None));
+                return Ok((new(query)?.sparing_the_disk(expiries), None));
             }
             self.counters.hits.increment(1);
             Ok((reading, advanced?))

@@ -1,6 +1,6 @@
 //! Reads that need the disk wait apart from the others.
 
-use types::{Answer, KeyRange, Query, Scan};
+use types::{Answer, Command, KeyRange, Pair, Query, Scan};
 
 use crate::{FIRST, cluster::Cluster, get, value};
 
@@ -40,4 +40,17 @@ fn a_scan_that_takes_long_delays_no_get_and_repeats_no_pair() {
         cluster.finish(scan),
         Ok(Answer::Pairs(vec![("b".into(), "".into()), ("a".into(), "".into())]))
     );
+}
+
+#[test]
+fn a_ttl_query_that_misses_the_cache_tells_the_longest_life_from_an_endless_one() {
+    let mut cluster = half_cold();
+    let ttl =
+        |cluster: &mut Cluster, key: &'static str| cluster.read(FIRST, Query::KeyTtl { key: key.into() });
+    assert_eq!(["a", "c"].map(|key| ttl(&mut cluster, key)), [Some(0), None].map(|it| Ok(Answer::Ttl(it))));
+    let context = store::RequestContext { region_id: types::RegionId::FIRST, ..Default::default() };
+    let pair = Pair { key: "a".into(), value: "new".into(), ttl_seconds: 1 << 40 };
+    cluster.submit(FIRST, context, Command::Put(pair)).unwrap();
+    assert!(matches!(ttl(&mut cluster, "a"), Ok(Answer::Ttl(Some(left))) if left > 1 << 39));
+    assert_eq!(cluster.store(FIRST).disk_use().missed_read_count, 3);
 }
