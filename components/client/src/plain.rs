@@ -53,9 +53,13 @@ impl Client {
 
     async fn change(&self, mut changes: Vec<Change>, options: TxnOptions) -> Result<Reply> {
         keep_last(&mut changes, |change| &change.0);
-        let keys_max = even_part(changes.len(), LOAD_TXN_KEYS_MAX);
         let mut batches = match self.driver.is_loading {
-            true => batches(changes, keys_max, LOAD_BYTES_MAX),
+            true => {
+                let pair_bytes = changes.iter().map(size_of_change).sum::<usize>() / changes.len().max(1);
+                let keys_max = (LOAD_BYTES_MAX / (pair_bytes + 1)).clamp(1, LOAD_TXN_KEYS_MAX);
+                let keys_max = even_part(changes.len(), keys_max);
+                batches(changes, keys_max, LOAD_BYTES_MAX)
+            }
             false => batches(changes, BATCH_KEYS_MAX, BATCH_BYTES_MAX),
         };
         if batches.len() == 1 {
@@ -150,7 +154,7 @@ async fn checksum(mut txn: Transaction, range: KeyRange) -> TxnResult<Answer> {
 fn batches(changes: Vec<Change>, keys_max: usize, bytes_max: usize) -> Vec<Vec<Change>> {
     let (mut batches, mut bytes) = (Vec::<Vec<Change>>::new(), 0);
     for change in changes {
-        let size = change.0.len() + change.1.as_ref().map_or(0, Bytes::len);
+        let size = size_of_change(&change);
         bytes += size;
         match batches.last_mut().filter(|last| last.len() < keys_max && bytes <= bytes_max) {
             Some(last) => last.push(change),
@@ -161,6 +165,10 @@ fn batches(changes: Vec<Change>, keys_max: usize, bytes_max: usize) -> Vec<Vec<C
         }
     }
     batches
+}
+
+fn size_of_change((key, value): &Change) -> usize {
+    key.len() + value.as_ref().map_or(0, Bytes::len)
 }
 
 /// Returns the error of one transaction as that of work whose other transactions may be committed.

@@ -208,7 +208,8 @@ fn is_excess(error: &Error) -> bool {
 fn undetermined(error: TxnError) -> TxnError {
     TxnError::Request(Error::Undetermined(match error {
         TxnError::Request(error) => error.cause().clone(),
-        TxnError::Conflict(error) | TxnError::Refused(error) => Cause::Refused(error.to_string()),
+        TxnError::Conflict(error) => Cause::conflict(&error),
+        TxnError::Refused(error) => Cause::Refused(error.to_string()),
     }))
 }
 
