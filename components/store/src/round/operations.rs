@@ -73,6 +73,8 @@ impl Peers for HostedPeers<'_> {
 
     fn create(&self, now: Instant, start: PeerStart) -> Peer {
         let mut peer = Peer::new(now, start);
+        // The priority decides how soon it campaigns.
+        peer.group_mut().set_priority(self.priority);
         suspect_leader_on(&mut peer, now, |store| self.others.health_of(store).is_suspected);
         peer
     }
