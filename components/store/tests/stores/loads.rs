@@ -144,6 +144,20 @@ fn a_batch_waits_and_is_then_refused_as_busy_while_a_store_drops_the_deleted_key
 }
 
 #[test]
+fn no_pair_is_sent_before_every_store_has_accepted_the_file() {
+    let mut cluster = three_voters();
+    let has_chunk = std::rc::Rc::new(std::cell::Cell::new(false));
+    let noted = has_chunk.clone();
+    cluster.lose(move |_, to, message| {
+        noted.update(|it| it || matches!(message, StoreMessage::Snapshot(SnapshotMessage::Chunk(_))));
+        to == THIRD && matches!(message, StoreMessage::Snapshot(SnapshotMessage::Header(_)))
+    });
+    assert_eq!(load(&mut cluster, batch("a")), Ok(Outcome::Done));
+    assert!(!has_chunk.get());
+    check_no_files(&mut cluster);
+}
+
+#[test]
 fn no_file_is_sent_below_cluster_version_five() {
     let mut cluster = Cluster::unfinalized(1);
     assert_eq!(load(&mut cluster, batch("a")), Ok(Outcome::Done));

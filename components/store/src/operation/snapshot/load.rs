@@ -58,6 +58,8 @@ struct Sent {
     commit: Option<(Timestamp, Claim)>,
     /// The transfers that have not ended.
     transfers: BTreeSet<u64>,
+    /// Those that their receivers have accepted.
+    accepted: BTreeSet<u64>,
 }
 
 /// A load that can begin.
@@ -67,6 +69,16 @@ struct Plan {
     load: Load,
     commit: Option<(Timestamp, Claim)>,
     files: Vec<Batch>,
+}
+
+impl Loads {
+    /// Returns the transfers that may begin, now that a peer has accepted one. None does before all are accepted, because one
+    /// refusal would leave useless files on the other stores.
+    pub(super) fn on_accepted(&mut self, region_id: RegionId, transfer: u64) -> BTreeSet<u64> {
+        let Some(sent) = self.sent.get_mut(&region_id) else { return BTreeSet::new() };
+        sent.accepted.insert(transfer);
+        if sent.accepted == sent.transfers { sent.transfers.clone() } else { BTreeSet::new() }
+    }
 }
 
 impl SnapshotWorker {
@@ -172,7 +184,7 @@ impl SnapshotWorker {
     }
 
     fn send_files(&mut self, now: Instant, batch: Admitted, Plan { header, load, commit, files }: Plan) {
-        let mut sent = Sent { batch, load, commit, transfers: BTreeSet::new() };
+        let mut sent = Sent { batch, load, commit, transfers: BTreeSet::new(), accepted: BTreeSet::new() };
         for file in files {
             let load_id = self.next_id + 1;
             sent.load.ids.push(load_id);

@@ -211,6 +211,13 @@ impl SnapshotWorker {
             return;
         }
         match ack.status {
+            SnapshotStatus::Continue { .. }
+                if sending.header.is_load() && matches!(sending.stage, SendStage::Offered) =>
+            {
+                for id in self.loads.on_accepted(sending.header.region.id, ack.id) {
+                    self.sending.entry(id).and_modify(|it| it.on_staged(now, 0));
+                }
+            }
             SnapshotStatus::Continue { next_chunk } => sending.on_staged(now, next_chunk),
             SnapshotStatus::Done if sending.header.is_load() => {
                 let region_id = sending.header.region.id;
