@@ -108,34 +108,38 @@ fn a_file_that_fills_a_deleted_range_again_is_not_rewritten() {
 }
 
 #[test]
-fn files_wait_until_a_deleted_range_is_gone_and_are_never_rewritten() {
-    let folder = tempfile::tempdir().unwrap();
-    let kv = open(&folder, IN_TABLES);
-    let peak_bytes = fill(&kv, VALUE_BYTES);
-    let clears = |numbers: Range<u64>| kv.clears_for_files(&key(numbers.start), &key(numbers.end));
-    let before = kv.snapshot();
-    // Two regions.
-    kv.write(&range_deletion(0..100)).and_then(|()| kv.write(&range_deletion(100..2 * PAIR_COUNT))).unwrap();
-    assert!(!clears(0..10), "no file waits for a snapshot");
-    drop(before);
-    assert!(!clears(3 * PAIR_COUNT..4 * PAIR_COUNT), "nothing was deleted there");
-    assert!(clears(0..10) || kv.disk_bytes() < peak_bytes / 5);
-    eventually("the end of the wait", || !clears(0..10));
-    assert_shrinks(&kv, peak_bytes, 0);
+fn files_wait_until_a_deleted_range_is_gone_and_then_enter_the_last_level() {
+    in_both_places(|folder, blob_bytes_min| {
+        let kv = open(folder, blob_bytes_min);
+        let peak_bytes = fill(&kv, VALUE_BYTES);
+        let clears = |numbers: Range<u64>| kv.clears_for_files(&key(numbers.start), &key(numbers.end));
+        let before = kv.snapshot();
+        // Two regions.
+        kv.write(&range_deletion(0..100))
+            .and_then(|()| kv.write(&range_deletion(100..2 * PAIR_COUNT)))
+            .unwrap();
+        assert!(!clears(0..10), "no file waits for a snapshot");
+        drop(before);
+        assert!(clears(0..10) || kv.disk_bytes() < peak_bytes / 5);
+        assert!(!clears(3 * PAIR_COUNT..4 * PAIR_COUNT), "nothing was deleted there");
+        eventually("the end of the wait", || !clears(0..10));
+        assert_shrinks(&kv, peak_bytes, 0);
 
-    let before = kv.stats().written.compaction_bytes;
-    for (name, numbers) in [("low", 0..100), ("high", PAIR_COUNT..2 * PAIR_COUNT)] {
-        let pairs = Vec::from_iter(numbers.map(|number| (key(number).to_vec().into(), "restored".into())));
-        kv.stage_create(name).and_then(|()| kv.stage_append(name, &pairs)).unwrap();
-        kv.stage_sync(name).and_then(|()| kv.ingest(&[name.to_owned()])).unwrap();
-    }
-    assert_eq!(kv.stats().level0_count, 0);
-    assert_eq!(kv.stats().written.compaction_bytes, before);
-    kv.flush().unwrap();
-    assert!(
-        fs::read(folder.path().join("deleted-ranges")).unwrap_or_default().is_empty(),
-        "no range counts as dead"
-    );
+        for (name, numbers) in [("low", 0..100), ("high", PAIR_COUNT..2 * PAIR_COUNT)] {
+            let pairs =
+                Vec::from_iter(numbers.map(|number| (key(number).to_vec().into(), "restored".into())));
+            kv.stage_create(name).and_then(|()| kv.stage_append(name, &pairs)).unwrap();
+            kv.stage_sync(name).and_then(|()| kv.ingest(&[name.to_owned()])).unwrap();
+        }
+        kv.flush().unwrap();
+        assert!(
+            fs::read(folder.path().join("deleted-ranges")).unwrap_or_default().is_empty(),
+            "no range counts as dead"
+        );
+        drop(kv);
+        let log = fs::read_to_string(folder.path().join("LOG")).unwrap();
+        assert_eq!(log.matches("ingested in L6").count(), 2);
+    });
 }
 
 fn delete(kv: &RocksKv, numbers: impl Iterator<Item = u64>) {

@@ -123,7 +123,7 @@ impl Effort {
 }
 
 /// Returns the bytes of all files for each byte of the tables.
-fn blob_factor(db: &Db) -> f64 {
+pub(super) fn blob_factor(db: &Db) -> f64 {
     1.0 + files::blob_bytes(db) as f64 / db.property(properties::LIVE_SST_FILES_SIZE).max(1) as f64
 }
 

@@ -10,17 +10,19 @@ use std::{
 
 use rocksdb::Range;
 
-use super::{Effort, Reclaimer, oldest_snapshot};
+use super::{Effort, Reclaimer, State, choice::blob_factor, oldest_snapshot};
+use crate::kv::spans::Spans;
 
-/// The longest wait of files for one deletion. It is well within the patience of a restore or an import.
+/// The longest wait of files for one pass. It is well within the patience of a restore or an import.
 const WAIT_MAX: Duration = Duration::from_secs(10);
 /// The part of a table from which deleted bytes are worth a wait. That takes half a second at least, because followers apply late.
-const TABLE_PART: u64 = 2;
+const TABLE_PART: f64 = 2.0;
 
 /// The last pass that files have asked for.
-#[derive(Clone, Copy, Default)]
+#[derive(Default)]
 pub(super) struct Clearing {
-    /// The sequence number of the last deleted range at that time.
+    /// The deleted ranges at that time, and the sequence number of the last one.
+    ranges: Spans,
     sequence: u64,
     asked_at: Option<Instant>,
 }
@@ -29,22 +31,28 @@ impl Reclaimer {
     /// Does what [`engine::KvEngine::clears_for_files`] says.
     pub(in crate::kv) fn clears_for_files(&self, start_key: &[u8], end_key: &[u8]) -> bool {
         let (db, dead) = (&self.work.database.db, &self.work.intake.dead);
-        let sequence = dead.ranges_sequence.load(Relaxed);
-        let ranges = Vec::from_iter(dead.ranges.lock().overlapping(start_key, end_key).cloned());
+        let is_under_way = |state: &State| [state.asked, state.running].contains(&Some(Effort::Clearing));
+        let (sequence, ranges) = (dead.ranges_sequence.load(Relaxed), dead.ranges.lock().clone());
         let is_worth = || {
-            let ranges = Vec::from_iter(ranges.iter().map(|range| Range::new(&range.start, &range.end)));
-            db.approximate_sizes(&ranges).iter().sum::<u64>() >= self.work.options.table_bytes / TABLE_PART
+            let below =
+                ranges.overlapping(start_key, end_key).map(|range| Range::new(&range.start, &range.end));
+            let table_bytes: u64 = db.approximate_sizes(&Vec::from_iter(below)).iter().sum();
+            table_bytes as f64 * blob_factor(db) >= self.work.options.table_bytes as f64 / TABLE_PART
         };
-        let is_new = sequence > self.work.state.lock().clearing.sequence;
-        // A compaction would keep what an older snapshot shows.
-        let begins = is_new && !ranges.is_empty() && oldest_snapshot(db) >= sequence && is_worth();
         let mut state = self.work.state.lock();
-        if begins {
-            state.clearing = Clearing { sequence, asked_at: Some(Instant::now()) };
+        if sequence > state.clearing.sequence
+            && !is_under_way(&state)
+            && ranges.overlapping(start_key, end_key).next().is_some()
+            // A compaction would keep what an older snapshot shows.
+            && oldest_snapshot(db) >= sequence
+            && is_worth()
+        {
+            state.clearing = Clearing { ranges, sequence, asked_at: Some(Instant::now()) };
             state.asked = state.asked.max(Some(Effort::Clearing));
             self.work.changed.notify_one();
         }
-        [state.asked, state.running].contains(&Some(Effort::Clearing))
+        is_under_way(&state)
+            && state.clearing.ranges.overlapping(start_key, end_key).next().is_some()
             && state.clearing.asked_at.is_some_and(|at| at.elapsed() < WAIT_MAX)
     }
 }

@@ -187,7 +187,8 @@ impl Work {
             effort = state.asked.take().unwrap_or(own);
             state.running = Some(effort);
             drop(state);
-            let is_full = effort == Effort::All || self.is_full_pass_due(effort, full_pass_at.elapsed());
+            let is_full = effort == Effort::All
+                || (effort != Effort::Clearing && self.is_full_pass_due(effort, full_pass_at.elapsed()));
             let is_whole = self.pass(effort, is_full);
             if is_full {
                 full_pass_at = Instant::now();
