@@ -121,7 +121,9 @@ impl Probes {
         let write = |filling| failing_swap(region_id, key_in(&probed.region), filling);
         let bodies = if region_id == RegionId::PLACEMENT {
             vec![CallBody::Placement(AllocateTimestamps { count: 1 }.into())]
-        } else if (!has_placement || lacks_placement(world, host, &probed.region)) && has_journal(world, host, region_id) {
+        } else if (!has_placement || lacks_placement(world, host, &probed.region))
+            && has_journal(world, host, region_id)
+        {
             // Large writes would fill the store's memory while they wait for placement.
             vec![write(self.filling.slice(..1)), read_of(&probed.region)]
         } else {
