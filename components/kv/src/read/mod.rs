@@ -45,7 +45,7 @@ pub struct ReadScope<'a> {
     pub time: RegionTime,
 }
 
-/// What is known about the expiries of a region's values, without a look at them.
+/// The expiries of a region's values, as far as they are known without a look at them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Expiries {
     /// No value has one.
@@ -99,23 +99,18 @@ impl Reading {
     }
 
     /// Lets key-only scans pass over large values, as far as the region's `expiries` in the snapshot allow.
-    #[must_use]
-    pub fn sparing_values(mut self, expiries: impl FnOnce() -> Expiries) -> Reading {
+    pub fn spare_values(&mut self, expiries: impl FnOnce() -> Expiries) {
         if let Work::Scans(work) = &mut self.0 {
             work.spare_values(|| expiries() != Expiries::Any);
         }
-        self
     }
 
-    /// Does the same for a TTL query. That needs a seek, which costs more than a get from the cache.
-    #[must_use]
-    pub fn sparing_the_disk(self, expiries: impl FnOnce() -> Expiries) -> Reading {
-        if let Work::Short(Query::KeyTtl { key }) = &self.0
-            && expiries() == Expiries::None
-        {
-            return Reading(Work::LastingTtl(key.clone()));
+    /// Does the same, also for a TTL query. That needs a seek, which costs more than a get from the cache.
+    pub fn spare_the_disk(&mut self, expiries: impl FnOnce() -> Expiries) {
+        let Work::Short(Query::KeyTtl { key }) = &self.0 else { return self.spare_values(expiries) };
+        if expiries() == Expiries::None {
+            self.0 = Work::LastingTtl(key.clone());
         }
-        self
     }
 
     /// Returns whether one slice answers the query, whatever its budget.

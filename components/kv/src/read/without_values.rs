@@ -70,8 +70,8 @@ mod tests {
         let scope =
             ReadScope { region_id: RegionId::FIRST, range: &KeyRange::ALL, time: RegionTime::default() };
         let ttl = |key: &'static str, expiries| {
-            let mut reading =
-                Reading::new(Query::KeyTtl { key: key.into() }).unwrap().sparing_the_disk(|| expiries);
+            let mut reading = Reading::new(Query::KeyTtl { key: key.into() }).unwrap();
+            reading.spare_the_disk(|| expiries);
             reading.advance(&scope, &Large, &mut Budget::new(usize::MAX)).ok().flatten()
         };
         assert_eq!(ttl("a", Expiries::None), Some(Answer::Ttl(Some(0))));

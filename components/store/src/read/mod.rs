@@ -297,8 +297,8 @@ impl ReadWorker {
         let scope = ReadScope { region_id: region.id, range: &region.range, time };
         let mut budget = Budget::new(SHORT_READ_BYTES.min(*slice_bytes));
         let expiries = || round.expiries(region.id, time);
-        let new = |query| Reading::new(query).map(|it| it.sparing_values(expiries));
-        let begun = new(query.clone()).and_then(|mut reading| {
+        let begun = Reading::new(query.clone()).and_then(|mut reading| {
+            reading.spare_values(expiries);
             let is_short = reading.is_short();
             let advanced = match is_short && self.misses.expects_one() {
                 true => Err(engine::Error::WouldWait.into()),
@@ -309,7 +309,9 @@ impl ReadWorker {
             if is_miss {
                 self.counters.misses.increment(1);
                 self.parts.router.disk_readers.missed_count.fetch_add(1, Ordering::Relaxed);
-                return Ok((new(query)?.sparing_the_disk(expiries), None));
+                reading = Reading::new(query)?;
+                reading.spare_the_disk(expiries);
+                return Ok((reading, None));
             }
             self.counters.hits.increment(1);
             Ok((reading, advanced?))

@@ -57,7 +57,7 @@ pub(crate) struct Cluster {
     snapshot_delay: Arc<SnapshotDelay>,
     /// True while the engines report too many files in level 0.
     pub(crate) is_crowded: Arc<AtomicBool>,
-    /// Whether all stores let files wait for the compaction of a deleted range.
+    /// True while all stores let files wait for the compaction of a deleted range.
     pub(crate) is_clearing: Arc<AtomicBool>,
     compared_commits: Arc<AtomicU64>,
     cut: BTreeSet<StoreId>,
