@@ -146,12 +146,14 @@ fn the_checks_find_a_replay_by_the_version_of_the_store() -> Result<(), Violatio
     };
     upgrade_and_replay(stores(1))?;
 
-    let mut world = stores(1);
-    world.set_data(Box::new(|log, kv| Arc::new(OwnVersion { log: Arc::clone(log), kv })));
-    let outcome = upgrade_and_replay(world);
-    let is_found =
-        matches!(&outcome, Err(Violation::Invariant(found, _)) if found.invariant == Invariant::SameData);
-    assert!(is_found, "{outcome:?}");
+    // The fault shows only if an entry of the old version was not flushed, and no later write replaces its copy.
+    let is_found = (1..6).any(|seed| {
+        let mut world = stores(seed);
+        world.set_data(Box::new(|log, kv| Arc::new(OwnVersion { log: Arc::clone(log), kv })));
+        let outcome = upgrade_and_replay(world);
+        matches!(&outcome, Err(Violation::Invariant(found, _)) if found.invariant == Invariant::SameData)
+    });
+    assert!(is_found, "no check has found the replicas' difference");
     Ok(())
 }
 
