@@ -5,7 +5,7 @@ use types::{KeyRange, Outcome, WallTime};
 
 use super::{Bounds, Handler, Invalid, Scope};
 use crate::{
-    Result, Round, keys,
+    Error, Result, Round, keys,
     value::{self, Expiry},
 };
 
@@ -25,32 +25,36 @@ impl<'a> Handler<'a> for RemoveExpired<'a> {
 
     fn apply(&self, scope: &Scope<'_>, engine: &dyn KvEngine, round: &mut Round) -> Result<Outcome> {
         let (start_key, end_key) = keys::user_range(self.range);
-        // A malformed value stays, for a read to report it.
-        let has_expired = |bytes: &[u8]| {
-            value::decode(bytes).is_ok_and(|stored| {
+        let feeds = round.feeds.clone().filter(|_| scope.rules.journals_expiries);
+        // A malformed value stays, for a read to report it. In a feed this peer cannot tell whether its journal needs a deletion.
+        let has_feeds = feeds.is_some();
+        let is_meant = |bytes: &[u8]| {
+            value::decode(bytes).map_or(has_feeds, |stored| {
                 !scope.time.is_live(&stored)
                     && stored.expiry.is_some_and(|expiry| expiry.end() <= self.expired_by)
             })
         };
-        let mut found = round.find_keys(engine, &start_key, &end_key, has_expired)?;
+        let mut found = round.find_keys(engine, &start_key, &end_key, is_meant)?;
         // Peers cut their rounds differently, and their journals must be equal.
         found.sort_unstable();
-        let feeds = round.feeds.clone().filter(|_| scope.rules.journals_expiries);
         for key in found {
-            let watched =
-                keys::parse_user(&key).filter(|key| feeds.as_ref().is_some_and(|it| it.has_key(key)));
-            if let Some(user_key) = watched
-                && round.get(engine, &key)?.is_some_and(|stored| is_on_every_peer(&stored))
+            if let Some((feeds, user_key)) = feeds.as_ref().zip(keys::parse_user(&key))
+                && let Some(bytes) = round.get(engine, &key)?
             {
-                round.expired.push(user_key.to_vec());
+                match (value::decode(&bytes), feeds.has_key(user_key)) {
+                    (Err(malformed), true) => {
+                        return Err(Error::corruption(scope.region_id, user_key, malformed));
+                    }
+                    (Err(_), false) => continue,
+                    // A snapshot may have left out an expired value of cluster version 1, so its removal cannot be a change.
+                    (Ok(stored), true) if matches!(stored.expiry, Some(Expiry::ByPresentTime(_))) => {
+                        round.expired.push(user_key.to_vec());
+                    }
+                    (Ok(_), true | false) => {}
+                }
             }
             round.batch_mut().delete(&[&key]);
         }
         Ok(Outcome::Done)
     }
-}
-
-/// A snapshot may have left out an expired value of cluster version 1, so its removal cannot be a change.
-fn is_on_every_peer(stored: &[u8]) -> bool {
-    value::decode(stored).is_ok_and(|stored| matches!(stored.expiry, Some(Expiry::ByPresentTime(_))))
 }

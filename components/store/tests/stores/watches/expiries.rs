@@ -54,6 +54,18 @@ fn keys_from_before_the_feed_expire_in_a_region_that_sleeps_and_nowhere_else() {
 }
 
 #[test]
+fn a_replica_that_cannot_read_an_expired_value_goes_into_quarantine_and_keeps_no_journal_without_it() {
+    let mut cluster = with_large_values(Cluster::with_stores(3));
+    let mut consumer = watch_all(&mut cluster);
+    run(&mut cluster, RegionId::FIRST, brief("b", 8));
+    assert_eq!(changes_after(&mut cluster, &mut consumer, 3), "b=v");
+    crate::quarantine::overwrite(&cluster, STORES[2], "b", b"\xff\xff\xff");
+    assert_eq!(changes_after(&mut cluster, &mut consumer, 9), "-b");
+    let is_quarantined = |store| cluster.status(store, RegionId::FIRST).unwrap().is_quarantined;
+    assert_eq!(STORES.map(is_quarantined), [false, false, true]);
+}
+
+#[test]
 fn a_lock_that_is_renewed_costs_no_search_and_no_entry_until_it_expires() {
     let mut cluster = with_large_values(Cluster::with_stores(3));
     let mut consumer = watch_all(&mut cluster);
