@@ -8,7 +8,7 @@ use super::{
     judge::{Judgement, is_independent, judge},
 };
 use crate::core::{
-    api::{operation::name_stores, request::Verdict},
+    api::{operation::name_stores, protocol::Order, request::Verdict},
     leader::transaction::Transaction,
     state::rows::{Row, Verified},
 };
@@ -95,6 +95,8 @@ impl Scrubber<'_> {
             Verified { at, hashed_at, ..Verified::default() }
         } else {
             scrubs.disputes.insert(region.id, (region.epoch, members.clone()));
+            // A store that is cut off before the next repetition would truncate the log that the last correct replica lacks.
+            region.peers.iter().for_each(|peer| self.outbox.order(peer.store_id, Order::Dispute(region.id)));
             let is_first = before.disputed_at == WallTime(0);
             Verified {
                 is_disputed: true,

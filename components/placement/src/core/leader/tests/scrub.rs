@@ -1,5 +1,7 @@
 //! The replicas on the stores of a script: their corruption, their digests, and their quarantines.
 
+use std::collections::BTreeSet;
+
 use types::{CorruptPeer, Digest, Index};
 
 use super::{
@@ -23,6 +25,8 @@ pub(super) struct Disks {
     digests: Vec<(StoreId, Digest)>,
     /// The stores that send no digests.
     mute: Vec<StoreId>,
+    /// The stores that have heard of a dispute.
+    warned: BTreeSet<StoreId>,
 }
 
 impl Disks {
@@ -79,11 +83,11 @@ impl Cluster {
     }
 
     pub(super) fn follow_orders(&mut self) {
-        let orders = self.bench.pushes.iter_mut().flat_map(|(_, push)| push.orders.drain(..));
-        for order in orders {
+        let pushes = self.bench.pushes.iter_mut();
+        for (receiver, order) in pushes.flat_map(|(to, push)| push.orders.drain(..).map(|it| (*to, it))) {
             match order {
                 Order::Quarantine(_, peer_id) => drop(self.disks.corrupt.insert(peer_id, true)),
-                Order::Dispute(_) => {}
+                Order::Dispute(_) => _ = self.disks.warned.insert(receiver),
                 Order::Split(..) => panic!("no store has load"),
                 Order::Digest(region_id, command) => {
                     for PeerIdentity { id: peer_id, store_id, .. } in self.regions[&region_id].peers.clone() {
@@ -133,4 +137,15 @@ impl Cluster {
         };
         Ok(routes.into_iter().map(show).collect())
     }
+}
+
+#[test]
+fn every_store_of_a_region_hears_of_its_dispute_with_the_verdict() {
+    let mut cluster = Cluster::bootstrapped();
+    cluster.run("cluster; rot 2 b 7; rot 2 c 8").unwrap();
+    let region_id = region_id("2");
+    let since = cluster.call(VerifyRegion { region_id, since: WallTime(0) }).unwrap().since;
+    cluster.compare();
+    assert_eq!(cluster.call(VerifyRegion { region_id, since }).unwrap().verdict, Verdict::Disputed);
+    assert_eq!(Vec::from_iter(cluster.disks.warned.clone()), cluster.store_ids(&["a", "b", "c"]));
 }
