@@ -28,6 +28,10 @@ const MESSAGES_PER_LINK: u64 = 40;
 /// timestamps a second, and placement confirms each with a heartbeat and its answer.
 const MESSAGES_PER_CONFIRMING_FOLLOWER: u64 = 20;
 
+/// The further ones for each comparison of a replica: its share of the order, its digest with the answer, and the region's new row
+/// in placement. They count only at the shortest `scrub_every`, at which a hundred regions need ten comparisons a second.
+const MESSAGES_PER_COMPARED_REPLICA: u64 = 4;
+
 /// The messages a second about regions, for each replica.
 const MESSAGES_PER_REPLICA: u64 = 2;
 
@@ -71,6 +75,8 @@ fn find_excess(Scene { world, care, feeds, .. }: &Scene, before: Counters) -> Op
     let followers = stores().filter_map(|store| store.region(RegionId::PLACEMENT)).skip(1);
     let with_feed_count = if feeds.is_some() { followers.count() as u64 } else { 0 };
     let confirming_count = if world.has_lease_reads() { 0 } else { with_feed_count };
+    let scrub_every = world.hosts().filter_map(|host| world.settings(host)?.lock().scrub_every()).min();
+    let compared_count = scrub_every.map_or(0, |every| replica_count / every.as_secs());
     let serving = Majorities::default().look(world, |_| None);
     let is_waiting = |host, id| {
         care.has_operation(id) || (world.has_faulty_link(host) && serving.iter().all(|it| it.id != id))
@@ -92,7 +98,9 @@ fn find_excess(Scene { world, care, feeds, .. }: &Scene, before: Counters) -> Op
         (
             "other messages",
             after.store_messages - before.store_messages,
-            MESSAGES_PER_LINK * link_count + MESSAGES_PER_CONFIRMING_FOLLOWER * host_count * confirming_count,
+            MESSAGES_PER_LINK * link_count
+                + MESSAGES_PER_CONFIRMING_FOLLOWER * host_count * confirming_count
+                + MESSAGES_PER_COMPARED_REPLICA * compared_count,
         ),
     ];
     let (name, count, bound) =
