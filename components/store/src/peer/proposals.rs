@@ -8,7 +8,7 @@ use std::{collections::VecDeque, iter::Peekable, vec};
 use kv::session::ForgottenReset;
 use raft::RaftGroup;
 use types::{
-    Command, Entry, Epoch, Index, Instant, LogCommand, Outcome, RegionId, Request, WallTime,
+    Command, Entry, Epoch, Index, Instant, LogCommand, Outcome, RegionId, Request, SizeEffect, WallTime,
     txn::{Timestamp, TxnCommand},
 };
 
@@ -340,6 +340,8 @@ impl Peer {
                 .check_invariants(self.region_id, || Timestamp(shared.health.newest_timestamp()));
         }
         let has_swap = requests.iter().any(|request| matches!(request.command, Command::CompareAndSwap(_)));
+        // Followers can drop the deleted keys, as the files of a restore need, only once they have applied the entry.
+        let removes_range = requests.iter().any(|it| it.command.size_effect() == SizeEffect::RemovesRange);
         let swap = has_swap.then(|| (self.group.term(), index));
         let (wall, has_replica_readers) =
             self.view.update(|view| (view.time.begin_entry(now, swap), view.has_replica_readers));
@@ -359,7 +361,7 @@ impl Peer {
         reservation.move_to(Account::Entries);
         reservation.shrink_to(entry_bytes);
         let payload = reservation.hold(payload);
-        let proposed = match has_replica_readers {
+        let proposed = match has_replica_readers || removes_range {
             true => self.group.propose(now.monotonic, payload),
             false => self.group.propose_quietly(now.monotonic, payload),
         };

@@ -209,6 +209,16 @@ fn a_load_keeps_to_fences_and_happens_once() {
 }
 
 #[test]
+fn followers_apply_a_range_deletion_before_the_files_of_a_restore_can_come() {
+    let mut cluster = three_voters();
+    assert_eq!(load(&mut cluster, batch("a")), Ok(Outcome::Done));
+    let deletion = start_load(&mut cluster, Command::DeleteRange { range: KeyRange::ALL });
+    assert_eq!(cluster.finish(deletion), Ok(Outcome::Done));
+    cluster.advance(Duration::from_millis(20));
+    assert_eq!(counts_of(&cluster, "a"), [0; 3]);
+}
+
+#[test]
 fn replicas_are_equal_after_a_power_loss_of_any_store_at_any_step() {
     let victims = [&STORES[..1], &STORES[2..], &STORES[..]];
     let steps = ["snapshot", "raft-0", "log-writer", "apply-0", "upkeep"];
