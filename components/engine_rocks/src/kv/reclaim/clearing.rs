@@ -15,7 +15,7 @@ use crate::kv::spans::Spans;
 
 /// The longest wait of files for one pass. It is well within the patience of a restore or an import.
 const WAIT_MAX: Duration = Duration::from_secs(10);
-/// The part of a table from which deleted bytes are worth a wait. That takes half a second at least, because followers apply late.
+/// The part of a table from which deleted bytes are worth a wait.
 const TABLE_PART: f64 = 2.0;
 
 /// The last pass that files have asked for.
@@ -32,21 +32,22 @@ impl Reclaimer {
     pub(in crate::kv) fn clears_for_files(&self, start_key: &[u8], end_key: &[u8]) -> bool {
         let (db, dead) = (&self.work.database.db, &self.work.intake.dead);
         let is_under_way = |state: &State| [state.asked, state.running].contains(&Some(Effort::Clearing));
-        let (sequence, ranges) = (dead.ranges_sequence.load(Relaxed), dead.ranges.lock().clone());
+        let sequence = dead.ranges_sequence.load(Relaxed);
+        let deleted = Vec::from_iter(dead.ranges.lock().overlapping(start_key, end_key).cloned());
         let is_worth = || {
-            let below =
-                ranges.overlapping(start_key, end_key).map(|range| Range::new(&range.start, &range.end));
+            let below = deleted.iter().map(|range| Range::new(&range.start, &range.end));
             let table_bytes: u64 = db.approximate_sizes(&Vec::from_iter(below)).iter().sum();
             table_bytes as f64 * blob_factor(db) >= self.work.options.table_bytes as f64 / TABLE_PART
         };
         let mut state = self.work.state.lock();
         if sequence > state.clearing.sequence
             && !is_under_way(&state)
-            && ranges.overlapping(start_key, end_key).next().is_some()
+            && !deleted.is_empty()
             // A compaction would keep what an older snapshot shows.
             && oldest_snapshot(db) >= sequence
             && is_worth()
         {
+            let ranges = dead.ranges.lock().clone();
             state.clearing = Clearing { ranges, sequence, asked_at: Some(Instant::now()) };
             state.asked = state.asked.max(Some(Effort::Clearing));
             self.work.changed.notify_one();
