@@ -132,14 +132,12 @@ pub(super) async fn run(Args { file, format, rate, keyspace, changing }: Args) -
     if Box::pin(presplit::split(&context, client.cluster_id(), "import", &split_keys)).await.is_err() {
         print_error("WARNING: the range could not be split in advance, so stores split it as it grows.");
     }
-    let order = Order { superseded: survey.superseded, ascends: survey.ascends, bounds };
+    let (is_kept, kept) = (survey.kept.is_some(), survey.kept.unwrap_or_default());
+    let order = Order { superseded: survey.superseded, ascends: survey.ascends, bounds, kept };
     // Only the batches of ascending keys find their ranges empty.
-    let loads = survey.ascends || survey.kept.is_some();
+    let loads = survey.ascends || is_kept;
     let reopen = move || -> std::result::Result<Rows, Flaw> {
-        match survey.kept {
-            Some(rows) => Ok(Box::new(rows.into_iter().map(Ok))),
-            None => Ok(Box::new(rows_of(source, format)?)),
-        }
+        Ok(if is_kept { Box::new(std::iter::empty()) } else { Box::new(rows_of(source, format)?) })
     };
     let (client, progress) = (if loads { client.for_loading() } else { client }, Progress::default());
     // Unless it loads, a client of transactions divides each batch, and commits the parts together.

@@ -44,6 +44,8 @@ pub(super) struct Order {
     pub(super) ascends: bool,
     /// A batch has no keys on both sides of one of these.
     pub(super) bounds: Vec<Bytes>,
+    /// The first rows, if they were read already. They become the first window.
+    pub(super) kept: Vec<Row>,
 }
 
 /// Returns whether these rows are sorted together.
@@ -64,7 +66,7 @@ impl Upload<'_> {
         let reader = std::thread::spawn(move || {
             let window_bytes = if order.ascends { 0 } else { WINDOW_BYTES };
             let send = |batch| sender.blocking_send(Ok(batch)).is_ok();
-            let read = open().and_then(|rows| send_batches(rows, &order, [window_bytes, batch_bytes], send));
+            let read = open().and_then(|rows| send_batches(rows, order, [window_bytes, batch_bytes], send));
             drop(read.map_err(|flaw| sender.blocking_send(Err(flaw))));
         });
         let (began, mut pacer) = (Instant::now(), Pacer::default());
@@ -98,24 +100,24 @@ impl Upload<'_> {
 
 /// Ends early if `send` returns false.
 fn send_batches(
-    rows: Rows,
-    Order { superseded, bounds, .. }: &Order,
+    mut rows: Rows,
+    Order { superseded, bounds, kept: mut window, .. }: Order,
     [window_bytes, batch_bytes]: [u64; 2],
     mut send: impl FnMut(Vec<Row>) -> bool,
 ) -> std::result::Result<(), Flaw> {
-    let (mut window, mut batch, mut bytes, mut last_part) = (Vec::new(), Vec::new(), 0, 0);
-    let mut rows = (1..).zip(rows);
+    let (mut batch, mut bytes, mut last_part, mut number) = (Vec::new(), 0, 0, 0);
     loop {
         let mut held_bytes = 0;
         while held_bytes <= window_bytes
-            && let Some((number, row)) = rows.next()
+            && let Some(row) = rows.next().transpose()?
         {
-            let row = row?;
-            if superseded.binary_search(&number).is_err() {
-                held_bytes += row.pair.size_bytes() + ROW_BYTES;
-                window.push(row);
-            }
+            held_bytes += row.pair.size_bytes() + ROW_BYTES;
+            window.push(row);
         }
+        window.retain(|_| {
+            number += 1;
+            superseded.binary_search(&number).is_err()
+        });
         window.sort_unstable_by(|left, right| left.pair.key.cmp(&right.pair.key));
         #[expect(clippy::iter_with_drain, reason = "the next window takes the same memory")]
         for row in window.drain(..) {
@@ -145,19 +147,22 @@ mod tests {
     #[test]
     fn each_window_is_sorted_and_no_batch_crosses_a_bound() {
         let file = "key,value\nd,1\nb,2\nf,3\na,4\ne,5\nb,6\nc,7\n";
-        let order = Order { superseded: vec![2], ascends: false, bounds: vec!["c".into()] };
-        let batches_of = |window_bytes, batch_bytes| {
-            let (rows, mut texts) = (RowReader::new(file.as_bytes(), None).unwrap(), Vec::new());
+        let batches_of = |kept_count, window_bytes, batch_bytes| {
+            let (mut rows, mut texts) = (RowReader::new(file.as_bytes(), None).unwrap(), Vec::new());
+            let kept = Vec::from_iter(rows.by_ref().take(kept_count).map(|row| row.unwrap()));
+            let order = Order { superseded: vec![2], ascends: false, bounds: vec!["c".into()], kept };
             let send = |batch: Vec<Row>| {
                 let bytes = batch.iter().flat_map(|row| [row.pair.key[0], row.pair.value[0]]);
                 texts.push(String::from_utf8(bytes.collect()).unwrap());
                 true
             };
-            send_batches(Box::new(rows), &order, [window_bytes, batch_bytes], send).unwrap();
+            send_batches(Box::new(rows), order, [window_bytes, batch_bytes], send).unwrap();
             texts
         };
-        assert_eq!(batches_of(WINDOW_BYTES, 6), ["a4b6", "c7d1e5", "f3"]);
-        assert_eq!(batches_of(3 * ROW_BYTES, 100), ["a4", "d1f3", "b6", "c7e5"]);
-        assert_eq!(batches_of(0, 100), ["d1f3", "a4", "e5", "b6", "c7"]);
+        for kept_count in [0, 7] {
+            assert_eq!(batches_of(kept_count, WINDOW_BYTES, 6), ["a4b6", "c7d1e5", "f3"]);
+        }
+        assert_eq!(batches_of(0, 4 * ROW_BYTES, 100), ["a4", "d1f3", "b6", "c7e5"]);
+        assert_eq!(batches_of(0, 0, 100), ["d1f3", "a4", "e5", "b6", "c7"]);
     }
 }
