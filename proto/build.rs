@@ -43,9 +43,12 @@ fn main() -> Result<(), Box<dyn Error>> {
     let pool = DescriptorPool::from_file_descriptor_set(files.clone())?;
     fs::write(Path::new(&env::var("OUT_DIR")?).join("sizes.rs"), sizes(&pool)?)?;
     fs::write(Path::new(&env::var("OUT_DIR")?).join("interface.txt"), interface(&pool)?)?;
-    let mut bare = files.clone();
-    bare.file.iter_mut().for_each(|file| file.source_code_info = None);
-    fs::write(Path::new(&env::var("OUT_DIR")?).join("descriptors.bin"), bare.encode_to_vec())?;
+    // Reflection serves the comments. The positions of all other parts would only take memory.
+    let mut served = files.clone();
+    for source in served.file.iter_mut().filter_map(|file| file.source_code_info.as_mut()) {
+        source.location.retain(|location| location.leading_comments.is_some());
+    }
+    fs::write(Path::new(&env::var("OUT_DIR")?).join("descriptors.bin"), served.encode_to_vec())?;
     let mut config = Config::new();
     if env::var_os("CARGO_FEATURE_GRPC").is_some() {
         config.service_generator(Box::new(Services));

@@ -19,6 +19,7 @@ fi
     go build "${newest[@]}" -o "$folder/go-client-newest" .
     go build "${newest[@]}" -o "$folder/go-txn-newest" ./txn
     go build "${newest[@]}" -o "$folder/go-bulk" ./bulk
+    go build "${newest[@]}" -o "$folder/go-flood" ./flood
     go -C router build -o "$folder/go-router" .
 )
 cargo build --quiet --locked --manifest-path "$sources/surreal/Cargo.toml" --target-dir "$folder/surreal"

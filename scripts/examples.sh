@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Usage: examples.sh lint|build FOLDER. Takes the programs out of the manual's clients.md and watch.md, and lints those in Go and Python.
+# Usage: examples.sh lint|build FOLDER. Takes the programs out of the manual's clients.md, watch.md and tour.md, and lints those in Go and Python.
 # `build` also compiles them into the folder: the Rust program as a user would, outside the checkout and from a git URL.
 set -euo pipefail
 mkdir -p "$2/go/watch"
@@ -14,17 +14,21 @@ blocks() {
 cd "$folder"
 [ -x python/bin/python ] || python3 -m venv python
 PATH=$folder/python/bin:$folder/plugins:$PATH
-pip install --quiet --disable-pip-version-check mypy==2.5.0 ruff==0.16.9 grpcio-tools==1.86.1 types-grpcio==1.85.0.20261028 \
+pip install --quiet --disable-pip-version-check mypy==2.5.0 ruff==0.16.9 grpcio-tools==1.86.1 grpcio-status==1.86.1 \
+    types-grpcio-status==1.0.0.20260408 types-grpcio==1.85.0.20261028 \
     types-protobuf==7.37.0.20261227 "$(grep -o 'tikv-python==[0-9.]*' "$root/docs/manual/clients.md")"
 
 blocks python >example.py
 blocks python watch >cache.py
-cp "$root/proto/changes.proto" .
-blocks text watch | grep '^python ' | sh -e
-ruff check --quiet --isolated example.py cache.py
-# The stub that protoc writes does not pass the strict check.
-printf '[mypy]\n[mypy-changes_pb2]\ndisallow_any_generics = False\n' >mypy.ini
-mypy --strict --no-error-summary --follow-imports silent --untyped-calls-exclude changes_pb2_grpc example.py cache.py
+blocks python tour >move.py
+cp "$root"/proto/{changes,admin,inspect,placement,vocabulary}.proto .
+{ blocks text watch && blocks text tour; } | grep '^python ' | sh -e
+ruff check --quiet --isolated example.py cache.py move.py
+# The stubs that protoc writes do not pass the strict check, and Google's messages have none.
+printf '%s\n' '[mypy]' '[mypy-changes_pb2,admin_pb2,inspect_pb2,placement_pb2,vocabulary_pb2]' 'disallow_any_generics = False' \
+    '[mypy-google.rpc.*]' 'ignore_missing_imports = True' >mypy.ini
+mypy --strict --no-error-summary --follow-imports silent --untyped-calls-exclude changes_pb2_grpc --untyped-calls-exclude admin_pb2_grpc \
+    example.py cache.py move.py
 
 blocks go >go/main.go
 blocks go watch >go/watch/main.go

@@ -160,6 +160,11 @@ impl Cluster {
             .unwrap_or_default()
     }
 
+    /// Returns what `sheaf check` finds about the speed of the last seconds.
+    pub(crate) async fn bottlenecks(&self) -> Option<Vec<(&'static str, String)>> {
+        timeout(SCRAPE_TIMEOUT, self.operator()?.bottlenecks()).await.ok()?.ok()
+    }
+
     /// Returns the different builds of the stores.
     pub(crate) async fn builds(&self) -> Vec<String> {
         // Sheaf tells stock clients a version of TiKV, and its own one only to operators.

@@ -6,6 +6,10 @@ use std::{ops::Range, time::Duration};
 pub(crate) const LATENCY_MICROS_MAX: u64 = 3_600_000_000;
 /// Samples that must lie beyond a percentile for it to be reported: fewer say little about it.
 pub(crate) const SAMPLES_BEYOND_MIN: u64 = 10;
+pub(crate) const P99_REQUESTS_MIN: u64 = 100 * SAMPLES_BEYOND_MIN;
+
+/// The time that `sheaf check` judges. After a shorter run it would speak of what came before.
+pub(crate) const CHECKED_TIME: Duration = Duration::from_secs(5);
 /// Time after the end of an open loop in which it still sends the requests that were due before.
 pub(crate) const DRAIN_MAX: Duration = Duration::from_secs(10);
 /// The shortest interval at which the pacer of an open loop looks for requests that are due: each look costs some

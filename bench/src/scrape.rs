@@ -21,6 +21,7 @@ use crate::{
 pub(crate) type Sample = BTreeMap<&'static str, f64>;
 
 pub(crate) const CPU_SECONDS: &str = "cpu_seconds";
+pub(crate) const CPU_WAIT_SECONDS: &str = "cpu_wait_seconds";
 pub(crate) const READ_BYTES: &str = "read_bytes";
 pub(crate) const WRITTEN_BYTES: &str = "written_bytes";
 pub(crate) const MEMORY_BYTES: &str = "memory_bytes";
@@ -30,7 +31,8 @@ pub(crate) const PENDING_COMPACTION_BYTES: &str = "pending_compaction_bytes";
 pub(crate) const STARTED: &str = "started";
 
 /// The counters of Sheaf that a report contains, each with its key in the report.
-pub(crate) const REPORTED: [(&str, &str); 17] = [
+pub(crate) const REPORTED: [(&str, &str); 18] = [
+    (CPU_WAIT_SECONDS, names::PROCESS_CPU_WAIT_SECONDS),
     ("fsyncs", names::LOG_FSYNCS),
     ("log_batches", names::LOG_BATCHES),
     ("log_entries", names::LOG_ENTRIES),
@@ -63,6 +65,23 @@ pub(crate) const WRITTEN: [Source; 6] = [
     ("data_compactions_written", names::ENGINE_WRITTEN_BYTES, "source=\"data_compactions\""),
 ];
 
+/// The time and the number of writes in each stage, and then those of fsyncs.
+pub(crate) const TIMED: [[Source; 2]; 5] = [
+    [("queue_seconds", STAGE_SUM, "\"queue\""), ("queue_count", STAGE_COUNT, "\"queue\"")],
+    [("log_seconds", STAGE_SUM, "\"log\""), ("log_count", STAGE_COUNT, "\"log\"")],
+    [
+        ("replication_seconds", STAGE_SUM, "\"replication\""),
+        ("replication_count", STAGE_COUNT, "\"replication\""),
+    ],
+    [("apply_seconds", STAGE_SUM, "\"apply\""), ("apply_count", STAGE_COUNT, "\"apply\"")],
+    [
+        ("fsync_seconds", "sheaf_log_fsync_seconds_sum", ""),
+        ("fsync_count", "sheaf_log_fsync_seconds_count", ""),
+    ],
+];
+const STAGE_SUM: &str = "sheaf_write_stage_seconds_sum";
+const STAGE_COUNT: &str = "sheaf_write_stage_seconds_count";
+
 /// The metrics that all systems have.
 const PROCESS: [Source; 3] = [
     (CPU_SECONDS, names::PROCESS_CPU_SECONDS, ""),
@@ -88,14 +107,18 @@ const TIKV: [Source; 4] = [
 
 const ETCD: [Source; 1] = [(DISK_BYTES, "etcd_mvcc_db_total_size_in_bytes", "")];
 
-/// Reads the figures of a store. They are empty if it answers and shows no metrics, such as to a client without the role.
-pub(crate) async fn scrape(system: System, credentials: &Credentials, address: &str) -> Result<Sample> {
-    parse(system, &page(credentials, address).await?)
+/// Reads the figures of a store. They are empty if it has no metrics, and `None` if it refuses them to this certificate.
+pub(crate) async fn scrape(
+    system: System,
+    credentials: &Credentials,
+    address: &str,
+) -> Result<Option<Sample>> {
+    page(credentials, address).await?.map(|page| parse(system, &page)).transpose()
 }
 
 /// Returns the system that answers at an address, if its metrics tell.
 pub(crate) async fn recognise(credentials: &Credentials, address: &str) -> Option<System> {
-    let page = page(credentials, address).await.ok()?;
+    let page = page(credentials, address).await.ok()??;
     // PD has an etcd inside.
     let marks = [("sheaf_", System::Sheaf), ("pd_", System::Tikv), ("etcd_", System::Etcd)];
     marks
@@ -104,23 +127,24 @@ pub(crate) async fn recognise(credentials: &Credentials, address: &str) -> Optio
         .map(|(_, system)| system)
 }
 
-async fn page(credentials: &Credentials, address: &str) -> Result<String> {
+async fn page(credentials: &Credentials, address: &str) -> Result<Option<String>> {
     let page =
         timeout(SCRAPE_TIMEOUT, fetch(credentials, address)).await.context("it does not respond")??;
-    Ok(String::from_utf8_lossy(&page).into_owned())
+    Ok(page.map(|page| String::from_utf8_lossy(&page).into_owned()))
 }
 
-async fn fetch(credentials: &Credentials, address: &str) -> Result<Bytes> {
+async fn fetch(credentials: &Credentials, address: &str) -> Result<Option<Bytes>> {
     let request = Request::get("/metrics").header(HOST, address).body(Empty::<Bytes>::new())?;
     let (stream, _) = credentials.connect(address).await?;
     let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
     let exchange = async move {
         let response = sender.send_request(request).await?;
         if response.status() != StatusCode::OK {
-            return Ok(Bytes::new());
+            let is_refusal = [StatusCode::UNAUTHORIZED, StatusCode::FORBIDDEN].contains(&response.status());
+            return Ok((!is_refusal).then(Bytes::new));
         }
         let body = Limited::new(response.into_body(), SCRAPE_BYTES_MAX).collect().await;
-        Ok(body.map_err(|error| anyhow!(error))?.to_bytes())
+        Ok(Some(body.map_err(|error| anyhow!(error))?.to_bytes()))
     };
     // The connection ends with `sender`, and its errors reach the exchange.
     tokio::join!(exchange, connection).0
@@ -129,9 +153,13 @@ async fn fetch(credentials: &Credentials, address: &str) -> Result<Bytes> {
 /// Adds up the samples of each key.
 fn parse(system: System, page: &str) -> Result<Sample> {
     let own = match system {
-        System::Sheaf => {
-            REPORTED.iter().map(|(key, name)| (*key, *name, "")).chain(SHEAF).chain(WRITTEN).collect()
-        }
+        System::Sheaf => REPORTED
+            .iter()
+            .map(|(key, name)| (*key, *name, ""))
+            .chain(SHEAF)
+            .chain(WRITTEN)
+            .chain(TIMED.concat())
+            .collect(),
         System::Tikv => TIKV.to_vec(),
         System::Etcd => ETCD.to_vec(),
     };
@@ -177,7 +205,7 @@ mod tests {
             // The chunks divide a sample.
             let chunks = "HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n\
                 19\r\nsheaf_log_entries_total 3\r\n2\r\n0\n\r\n0\r\n\r\n";
-            for answer in [chunks, "HTTP/1.1 404 Not Found\r\n\r\n"] {
+            for answer in [chunks, "HTTP/1.1 404 Not Found\r\n\r\n", "HTTP/1.1 403 Forbidden\r\n\r\n"] {
                 let (mut stream, _) = listener.accept().await.unwrap();
                 let mut request = [0; 256];
                 let len = stream.read(&mut request).await.unwrap();
@@ -186,8 +214,9 @@ mod tests {
             }
         });
         let call = async || scrape(System::Sheaf, &Credentials::Loopback, &address).await;
-        assert_eq!(call().await.unwrap(), Sample::from([("log_entries", 30.0)]));
-        assert_eq!(call().await.unwrap(), Sample::new());
+        assert_eq!(call().await.unwrap(), Some(Sample::from([("log_entries", 30.0)])));
+        assert_eq!(call().await.unwrap(), Some(Sample::new()));
+        assert_eq!(call().await.unwrap(), None);
         server.await.unwrap();
         call().await.unwrap_err();
     }

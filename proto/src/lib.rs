@@ -40,8 +40,11 @@ pub use tonic_health::pb as health;
 /// The .proto files as an encoded `FileDescriptorSet`, for gRPC's reflection.
 pub const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors.bin"));
 
-/// The metadata key with which a store tells a client that its writes must carry no session.
+/// The metadata key with which a store tells a client that its writes must carry no session, except under a [`SESSION_HOLDER`].
 pub const NO_SESSIONS: &str = "sheaf-no-sessions";
+
+/// The metadata key with the [holder](types::SessionStamp::holder) of the sessions of a client that is limited to prefixes.
+pub const SESSION_HOLDER: &str = "sheaf-session-holder";
 
 /// The metadata key with which a store says that it has begun none of the unanswered requests of a call.
 pub const NOT_BEGUN: &str = "sheaf-not-begun";

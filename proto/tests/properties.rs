@@ -55,12 +55,13 @@ fn command() -> impl Strategy<Value = Command> {
 }
 
 fn log_command() -> impl Strategy<Value = LogCommand> {
-    let stamp = (0..2_u64, number(), number(), any::<bool>()).prop_map(
-        |(client_id, sequence, low_water_mark, is_part)| SessionStamp {
+    let stamp = (0..2_u64, number(), number(), any::<bool>(), 0..2_u32).prop_map(
+        |(client_id, sequence, low_water_mark, is_part, holder)| SessionStamp {
             client_id,
             sequence,
             low_water_mark,
             is_part,
+            holder,
         },
     );
     let request = (option::weighted(0.9, stamp), command()).prop_map(|(session, command)| Request {

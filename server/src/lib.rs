@@ -17,6 +17,7 @@
 
 mod access;
 mod book;
+mod callers;
 pub mod cli;
 mod clock;
 mod config;

@@ -27,6 +27,7 @@ use types::{
 use crate::{
     access::Access,
     book::AddressBook,
+    callers::Callers,
     clock::SystemClock,
     config::Settings,
     connections::{Connections, StoreMemory},
@@ -102,6 +103,7 @@ pub(crate) struct State {
     pub(crate) book: Arc<AddressBook>,
     pub(crate) access: Arc<Access>,
     pub(crate) connections: Arc<Connections>,
+    pub(crate) callers: Callers,
     pub(crate) exporter: Exporter,
     pub(crate) journal: Journal,
     pub(crate) sampler: Mutex<Sampler>,
@@ -179,6 +181,7 @@ impl State {
             commit,
             credentials,
             started: clock.wall(),
+            callers: Callers::new(Arc::clone(&clock)),
             clock,
             access: Arc::new(Access::new(&data_dir.audit(), Arc::clone(&book))),
             data_dir: Arc::new(data_dir),

@@ -125,7 +125,7 @@ async fn json_keeps_its_fields_and_their_types() -> Result<()> {
     let lasting = Duration::from_secs(3_600);
     cluster.client().await?.put_with_ttl("lasting", "value", lasting).await?;
     let report = format!("{folder}/report.json");
-    let bench = "bench mixed --spawn 1 --keys 100 --rate 200 --warmup 0s --duration 4s --quiet --allow-debug";
+    let bench = "bench mixed --spawn 1 --keys 100 --rate 400 --warmup 0s --duration 4s --quiet --allow-debug";
     for line in [
         "version",
         "explain",
@@ -165,7 +165,7 @@ async fn the_json_of_transactions_backups_and_charts_keeps_its_fields_and_their_
     for verb in ["list", "show", "verify"] {
         fields.run(&format!("backup {verb} {folder}/backups")).await?;
     }
-    let bench = format!("--keys 100 --ops 50 --quiet --allow-debug --report {folder}/report.json");
+    let bench = format!("--keys 100 --ops 1000 --quiet --allow-debug --report {folder}/report.json");
     fields.run(&format!("bench sweep --over regions --values 1 --spawn 1 {bench}")).await?;
     fields.run(&format!("bench report {folder}/report.json")).await?;
     let mut txn = client.begin_transaction(client::TxnOptions::default()).await?;

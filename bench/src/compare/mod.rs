@@ -28,13 +28,14 @@ pub(crate) struct Comparison {
     noise_percent: f64,
     per_second: [f64; 2],
     p50_seconds: [f64; 2],
-    p99_seconds: [f64; 2],
+    /// Absent: a run has too few requests.
+    p99_seconds: Option<[f64; 2]>,
     run_counts: [usize; 2],
     differences: Vec<Setting>,
     /// The findings of the runs that limit their value.
     warnings: Vec<String>,
     #[serde(skip)]
-    changes: [Change; 3],
+    changes: Vec<Change>,
 }
 
 /// The step of a figure from one report to the other.
@@ -58,11 +59,13 @@ pub(crate) fn compare(sides: &[Labelled; 2], noise_min: f64, is_forced: bool) ->
         let hint = "repeat one run with the other's flags, or pass --force; `sheaf bench report` shows any runs together";
         return Err(failure.because(&std::io::Error::other(of_load.join("; "))).hint(hint));
     }
-    let changes = [Figure::Throughput, Figure::P50, Figure::P99].map(|figure| {
+    let all_changes = [Figure::Throughput, Figure::P50, Figure::P99].map(|figure| {
         let (values, noise) = figure.measure(&runs, noise_min);
         Change { figure, values, step: (values[1] / values[0]).ln(), noise }
     });
     let is_open = runs.iter().all(|runs| runs[0].is_open());
+    let has_p99 = runs.iter().flatten().all(|run| run.p99().is_some());
+    let changes = &all_changes[..if has_p99 { 3 } else { 2 }];
     let judged = if is_open { &changes[1..] } else { &changes[..1] };
     // A loss in one figure outweighs a gain in the other.
     let decisive = judged
@@ -86,11 +89,11 @@ pub(crate) fn compare(sides: &[Labelled; 2], noise_min: f64, is_forced: bool) ->
         noise_percent: decisive.noise_percent(),
         per_second: changes[0].values,
         p50_seconds: changes[1].values,
-        p99_seconds: changes[2].values,
+        p99_seconds: changes.get(2).map(|p99| p99.values),
         run_counts: runs.each_ref().map(Vec::len),
         differences,
         warnings: sides.iter().flat_map(findings).collect(),
-        changes,
+        changes: changes.to_vec(),
     })
 }
 
@@ -176,8 +179,15 @@ mod tests {
         let mut runs: Vec<_> = runs.iter().map(|seconds| Report::of_seconds(seconds)).collect();
         runs.iter_mut().for_each(|run| loop_kind.clone_into(&mut run.meta.loop_kind));
         let (schema, points) = (sweep::SCHEMA.to_owned(), vec![Point::new(None, runs, None)]);
-        let sweep =
-            Sweep { schema, over: None, p99_max_seconds: None, best_value: None, stopped: None, points };
+        let sweep = Sweep {
+            schema,
+            over: None,
+            p99_max_seconds: None,
+            best_value: None,
+            next_limit: None,
+            stopped: None,
+            points,
+        };
         Labelled { label: "a.json".to_owned(), document: Document::Sweep(sweep) }
     }
 
@@ -211,7 +221,8 @@ mod tests {
         assert_eq!(verdict("open", &[&usual], &[&[(300, 22); 10]]).0, NOISE);
         let p99 = compare(&[side("open", &[&usual]), side("open", &[&outage])], 0.15, false)
             .unwrap()
-            .p99_seconds[1];
+            .p99_seconds
+            .unwrap()[1];
         assert!((p99 - 3.17).abs() < 0.01, "{p99}");
     }
 

@@ -15,7 +15,7 @@ use crate::{
     host,
     scrape::{
         self, CPU_SECONDS, DISK_BYTES, MEMORY_BYTES, PENDING_COMPACTION_BYTES, READ_BYTES, REPORTED, STARTED,
-        Sample, WRITTEN, WRITTEN_BYTES,
+        Sample, TIMED, WRITTEN, WRITTEN_BYTES,
     },
     system::System,
 };
@@ -29,6 +29,8 @@ pub(crate) struct Meter<'a> {
     observed: BTreeMap<String, Track>,
     pending_compactions: Vec<(f64, f64)>,
     peak_disk_bytes: Option<f64>,
+    /// True once a store has refused its metrics. Each further question would be a line in its audit trail.
+    pub(crate) is_refused: bool,
     /// The first and the last processor time of each thread of the started stores, by its id and name.
     threads: BTreeMap<(u32, String), [Duration; 2]>,
 }
@@ -52,6 +54,7 @@ impl<'a> Meter<'a> {
             observed: BTreeMap::new(),
             pending_compactions: Vec::new(),
             peak_disk_bytes: None,
+            is_refused: false,
             threads: BTreeMap::new(),
         };
         meter.sample(Duration::ZERO).await;
@@ -92,10 +95,15 @@ impl<'a> Meter<'a> {
                 self.threads.entry((id, name)).or_insert([time; 2])[1] = time;
             }
         }
+        let stores = if self.is_refused { &[] } else { &stores[..] };
         let samples =
             join_all(stores.iter().map(|store| scrape::scrape(*system, credentials, &store.metrics_address)));
         for (store, sample) in stores.iter().zip(samples.await) {
-            self.scraped.entry(store.address.clone()).or_default().add(sample.ok());
+            self.is_refused |= matches!(sample, Ok(None));
+            self.scraped
+                .entry(store.address.clone())
+                .or_default()
+                .add(sample.ok().map(Option::unwrap_or_default));
         }
         let sizes = self.scraped.values().filter_map(|track| track.latest(DISK_BYTES));
         self.peak_disk_bytes = sizes.chain(self.peak_disk_bytes).reduce(f64::max);
@@ -106,7 +114,7 @@ impl<'a> Meter<'a> {
 
     /// Returns the counters, and the costs of `request_count` requests that have written `user_bytes`.
     pub(crate) fn finish(self, request_count: u64, user_bytes: u64) -> (Servers, Costs) {
-        let Meter { scraped, observed, pending_compactions, peak_disk_bytes, threads, .. } = self;
+        let Meter { scraped, observed, pending_compactions, peak_disk_bytes, threads, is_refused, .. } = self;
         let mut thread_micros_per_op = BTreeMap::new();
         for ((_, name), [first, last]) in
             threads.into_iter().filter(|(_, [first, last])| last > first && request_count > 0)
@@ -115,8 +123,11 @@ impl<'a> Meter<'a> {
             *busiest = busiest.max((last - first).as_secs_f64() * 1e6 / float(request_count));
         }
         let counters = |(address, track): (&String, &Track)| {
-            let keys =
-                REPORTED.iter().map(|(key, _)| *key).chain(WRITTEN.map(|(key, ..)| key)).chain([CPU_SECONDS]);
+            let keys = REPORTED
+                .iter()
+                .map(|(key, _)| *key)
+                .chain(WRITTEN.iter().chain(TIMED.as_flattened()).map(|(key, ..)| *key))
+                .chain([CPU_SECONDS]);
             (address.clone(), keys.filter_map(|key| Some((key.to_owned(), *track.grown.get(key)?))).collect())
         };
         let cpu =
@@ -151,6 +162,7 @@ impl<'a> Meter<'a> {
                 pending_compactions,
                 peak_disk_bytes,
                 absent_stores,
+                is_refused,
                 ..Costs::new(stores, request_count, user_bytes)
             },
         )

@@ -54,6 +54,9 @@ pub(crate) struct Costs {
     pub(crate) peak_disk_bytes: Option<f64>,
     /// The stores that did not answer at some time, or that started anew.
     pub(crate) absent_stores: Vec<String>,
+    /// True if the stores refuse their metrics to the certificate of the run.
+    #[serde(default)]
+    pub(crate) is_refused: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]

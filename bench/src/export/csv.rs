@@ -59,7 +59,7 @@ fn run_row(label: &str, run: &Report) -> Row {
         ("per_second", number(Some(run.per_second()))),
         ("error_count", number(Some(run.error_count()))),
         ("p50_seconds", number(run.quantile(0.5))),
-        ("p99_seconds", number(run.quantile(0.99))),
+        ("p99_seconds", number(run.p99())),
         ("max_seconds", number(run.quantile(1.0))),
         ("cpu_micros_per_op", number(costs.cpu_micros_per_op)),
         ("written_bytes_per_op", number(costs.written_bytes_per_op)),
@@ -69,6 +69,7 @@ fn run_row(label: &str, run: &Report) -> Row {
         ("pending_compaction_bytes", number(costs.total.pending_compaction_bytes)),
         ("status", run.verdict.status().to_string()),
         ("notes", text(&run.verdict.notes.join("; "))),
+        ("limit", text(run.bottleneck.limit.as_deref().unwrap_or_default())),
     ]
 }
 

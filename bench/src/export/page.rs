@@ -57,11 +57,9 @@ pub(super) fn page(documents: &[Labelled]) -> Result<Vec<u8>> {
 
 fn headline(runs: &[Run<'_>], sweeps: &[(&str, &Sweep)]) -> String {
     match (runs, sweeps) {
-        ([(_, run)], _) => format!(
-            "{} ops/s with a p99 of {}",
-            rounded(run.per_second()),
-            or_dash(run.quantile(0.99), short)
-        ),
+        ([(_, run)], _) => {
+            format!("{} ops/s with a p99 of {}", rounded(run.per_second()), or_dash(run.p99(), short))
+        }
         (_, [(_, sweep)]) if sweep.runs().count() == runs.len() && sweep.answer().is_some() => {
             sweep.answer().unwrap_or_default()
         }
@@ -103,7 +101,7 @@ fn run_table(runs: &[Run<'_>]) -> Markup {
                     }
                     td.words { (run.meta.system.to_string()) }
                     td { (rounded(run.per_second())) }
-                    @for share in [0.5, 0.99, 1.0] { td { (or_dash(run.quantile(share), short)) } }
+                    @for time in [run.quantile(0.5), run.p99(), run.quantile(1.0)] { td { (or_dash(time, short)) } }
                     td { (rounded(run.error_count())) }
                     td.words.(status) { (status) }
                     td.words { (run.meta.date.as_deref().unwrap_or("-")) }
@@ -166,6 +164,7 @@ fn details((label, run): &Run<'_>) -> Markup {
                 li class=[run.verdict.findings.get(at).map(|it| it.status.to_string())] { (note) }
             }
         }
+        @for line in run.bottleneck.lines() { p { (line) } }
         @if run.verification.is_some() { pre { (run.verification_lines().join("\n")) } }
         @if !run.faults.is_empty() { (table(&faults)) }
         @if !run.events.is_empty() {

@@ -107,6 +107,7 @@ fn the_picture_of_a_sweep_shows_the_costs_of_a_request() {
         over: Some(Axis::Regions),
         p99_max_seconds: None,
         best_value: None,
+        next_limit: None,
         stopped: None,
         points,
     };

@@ -1,6 +1,7 @@
 //! The report of a run, which is JSON of the schema `sheaf.bench.run/v1`. New versions only add fields, so each of those may be
 //! absent from a file.
 
+mod bottleneck;
 mod settings;
 mod text;
 mod verdict;
@@ -10,6 +11,7 @@ use std::{collections::BTreeMap, time::Duration};
 use serde::{Deserialize, Serialize};
 
 pub(crate) use self::{
+    bottleneck::Bottleneck,
     settings::{Setting, differences},
     verdict::{Facts, Status, Verdict, judge},
 };
@@ -18,7 +20,7 @@ use crate::{
     fault::Impact,
     figures::float,
     host::{FsyncProbe, Host},
-    limits::SWEEP_RATIO,
+    limits::{P99_REQUESTS_MIN, SWEEP_RATIO},
     record::{Percentiles, Second, Tally},
     system::System,
     verify::Verification,
@@ -42,6 +44,8 @@ pub(crate) struct Report {
     pub(crate) servers: Servers,
     #[serde(default)]
     pub(crate) costs: Costs,
+    #[serde(default)]
+    pub(crate) bottleneck: Bottleneck,
     pub(crate) client: ClientUse,
     #[serde(default)]
     pub(crate) faults: Vec<Impact>,
@@ -206,6 +210,12 @@ impl Report {
             (float(micros) / 1e6, so_far / total)
         };
         counts.into_iter().map(share).collect()
+    }
+
+    /// Returns the p99 of all requests, unless too few lie beyond it.
+    pub(crate) fn p99(&self) -> Option<f64> {
+        let count: u64 = self.ops.values().map(|requests| requests.count).sum();
+        self.quantile(0.99).filter(|_| count >= P99_REQUESTS_MIN)
     }
 
     /// Returns the response time that a share of all requests does not exceed, unless none has succeeded.

@@ -53,6 +53,7 @@ impl Report {
             ("reads", self.read_lines()),
             ("costs", self.cost_lines()),
             ("client", vec![client]),
+            ("limit", self.bottleneck.lines()),
             ("verify", self.verification_lines()),
             ("verdict", verdict.collect()),
         ];

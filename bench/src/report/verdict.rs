@@ -220,6 +220,14 @@ impl Verdict {
                 format!("the store at {address} did not answer, or restarted; its costs are incomplete");
             self.find(Status::Warning, "store_absent", text);
         }
+        if report.costs.is_refused {
+            let text = "this certificate may not read the stores' metrics, so their costs and the bottleneck are missing";
+            self.find(Status::Ok, "no_metrics", text.to_owned());
+        }
+        self.judge_faults_and_debt(report);
+    }
+
+    fn judge_faults_and_debt(&mut self, report: &Report) {
         let is_caused = |gap: &Gap| {
             report
                 .faults

@@ -20,10 +20,10 @@ use crate::{
     fault::{self, Injector},
     figures::float,
     host::{self, FsyncProbe, Host},
-    limits::{BULK_CONCURRENCY, PRELOAD_SORTED_KEYS},
+    limits::{BULK_CONCURRENCY, CHECKED_TIME, PRELOAD_SORTED_KEYS},
     live::Live,
     load::{self, Outcome, Pace},
-    report::{self, ClientUse, Event, Facts, Meta, Phase, Report, SCHEMA},
+    report::{self, Bottleneck, ClientUse, Event, Facts, Meta, Phase, Report, SCHEMA},
     spawn::Process,
     target::{Driver, Target},
     verify::Recording,
@@ -148,9 +148,11 @@ async fn drive(plan: &Plan, prepared: &Prepared, interrupts: &mut Interrupts) ->
         let client = client_use(&outcome, host::own_cpu_time().saturating_sub(cpu_before), started.elapsed());
         let warmup = load.warmup.min(started.elapsed());
         meter.sample(started.elapsed()).await;
-        (outcome, client, warmup)
+        let can_check = started.elapsed() >= CHECKED_TIME && !meter.is_refused;
+        let findings = if can_check { cluster.bottlenecks().await } else { None };
+        (outcome, client, warmup, findings)
     };
-    let ((outcome, client, warmup), injections) =
+    let ((outcome, client, warmup, findings), injections) =
         tokio::join!(loading, injector.run(&plan.steps, load.warmup));
 
     let recorder = &outcome.recorder;
@@ -160,6 +162,7 @@ async fn drive(plan: &Plan, prepared: &Prepared, interrupts: &mut Interrupts) ->
         |(at, text): (Moment, String)| Event { at_seconds: float(at.0.saturating_sub(date.0)) / 1e3, text };
     let lengths = [Phase::new("warmup", warmup), Phase::new("run", outcome.measured)];
     let gaps = recorder.longest_gaps();
+    let events = if costs.is_refused { Vec::new() } else { cluster.events_since(date).await };
     let report = Report {
         schema: SCHEMA.to_owned(),
         meta: Meta { date: Some(date.rfc3339()), ..prepared.meta.clone() },
@@ -172,12 +175,10 @@ async fn drive(plan: &Plan, prepared: &Prepared, interrupts: &mut Interrupts) ->
         costs,
         client,
         faults: fault::impacts(injections, &recorder.series),
-        events: cluster.events_since(date).await.into_iter().map(event).collect(),
-        verification: None,
-        audits: None,
-        verdict: report::Verdict::default(),
+        events: events.into_iter().map(event).collect(),
+        ..Report::default()
     };
-    (report, outcome)
+    (Report { bottleneck: Bottleneck::of(&report, findings), ..report }, outcome)
 }
 
 /// Returns the generator's use of CPU during the whole load, with the warm-up.

@@ -45,6 +45,9 @@ pub(crate) struct Sweep {
     pub(crate) p99_max_seconds: Option<f64>,
     /// The value with the highest throughput among those that keep the p99. Of rates, only those count below which none fails.
     pub(crate) best_value: Option<u64>,
+    /// The bottleneck at the lowest rate that misses the p99.
+    #[serde(default)]
+    pub(crate) next_limit: Option<String>,
     /// The reason why runs are missing.
     pub(crate) stopped: Option<String>,
     /// In the order of their values.
@@ -63,6 +66,7 @@ pub(crate) struct Point {
     /// The worst status of the runs.
     pub(crate) status: Status,
     /// True if the median p99 is within the limit, and every run is a result that has reached its rate and can sustain it.
+    /// Absent: there is no limit, or such runs have too few requests for a p99.
     pub(crate) is_kept: Option<bool>,
     pub(crate) runs: Vec<Report>,
 }
@@ -87,6 +91,7 @@ pub(crate) async fn sweep(
         over: course.axis,
         p99_max_seconds,
         best_value: None,
+        next_limit: None,
         stopped: None,
         points: Vec::new(),
     };
@@ -114,13 +119,20 @@ pub(crate) async fn sweep(
                 break 'course;
             }
         }
-        let tried: Vec<_> = sweep.points.iter().filter_map(|point| point.value.zip(point.is_kept)).collect();
+        // A rate with too few requests has not failed, so the search goes on above it.
+        let tried: Vec<_> =
+            sweep.points.iter().filter_map(|it| Some((it.value?, it.is_kept != Some(false)))).collect();
+        let has_few = |run: &Report| run.p99().is_none() && run.verdict.unsent == 0;
+        let is_too_low = |rate: u64| {
+            sweep.points.iter().all(|it| Some(rate) < it.value) && sweep.runs().take(1).any(has_few)
+        };
         values = next_rate(&tried)
-            .filter(|_| course.is_search && tried.len() < SWEEP_POINTS_MAX)
+            .filter(|rate| course.is_search && tried.len() < SWEEP_POINTS_MAX && !is_too_low(*rate))
             .into_iter()
             .collect();
     }
     sweep.best_value = sweep.best().and_then(|point| point.value);
+    sweep.next_limit = sweep.first_miss().and_then(|point| point.runs.last()?.bottleneck.limit.clone());
     Ok(sweep)
 }
 
@@ -154,10 +166,19 @@ impl Sweep {
         self.points.insert(at, Point::new(value, runs, self.p99_max_seconds));
     }
 
+    fn first_miss(&self) -> Option<&Point> {
+        self.points.iter().find(|point| point.is_kept == Some(false) && self.over == Some(Axis::Rate))
+    }
+
     fn best(&self) -> Option<&Point> {
         let is_kept = |point: &&Point| point.is_kept == Some(true);
         if self.over == Some(Axis::Rate) {
-            return self.points.iter().take_while(is_kept).last();
+            return self
+                .points
+                .iter()
+                .take_while(|point| point.is_kept != Some(false))
+                .filter(is_kept)
+                .last();
         }
         let per_second = |point: &Point| point.per_second.map_or(0.0, |spread| spread.median);
         self.points.iter().filter(is_kept).max_by(|one, other| per_second(one).total_cmp(&per_second(other)))
@@ -169,7 +190,7 @@ impl Point {
         let spread =
             |figure: fn(&Report) -> Option<f64>| Spread::of(runs.iter().filter_map(figure).collect());
         let status = runs.iter().map(|run| run.verdict.status()).max().unwrap_or(Status::Failed);
-        let p99_seconds = spread(|run| run.quantile(0.99));
+        let p99_seconds = spread(Report::p99);
         let keeps_up = |run: &Report| {
             run.has_reached_rate()
                 && run.verdict.backlog == 0
@@ -185,7 +206,9 @@ impl Point {
             cpu_micros_per_op: spread(|run| run.costs.cpu_micros_per_op),
             messages_per_op: spread(|run| run.costs.messages_per_op),
             status,
-            is_kept: p99_max_seconds.map(|max| is_sound && p99_seconds.is_some_and(|p99| p99.median <= max)),
+            is_kept: p99_max_seconds.and_then(|max| {
+                if is_sound { p99_seconds.map(|p99| p99.median <= max) } else { Some(false) }
+            }),
             runs,
         }
     }
@@ -232,13 +255,25 @@ mod tests {
     /// Sweeps a cluster that answers in 2 ms up to its capacity, and in 50 ms beyond. Each run is a little faster than the last.
     /// Returns the sweep, and the values in the order of their runs.
     async fn swept(course: Course, capacity: u64, run_count_max: usize) -> (Sweep, Vec<u64>) {
+        swept_with(course, capacity, run_count_max, |_| 1_000).await
+    }
+
+    async fn swept_with(
+        course: Course,
+        capacity: u64,
+        run_count_max: usize,
+        request_count: fn(u64) -> u32,
+    ) -> (Sweep, Vec<u64>) {
         let mut order = Vec::new();
         let measure = async |value, number| {
             order.push(value);
             ensure!(order.len() <= run_count_max, "the disk is full");
-            let mut report =
-                Report::of_seconds(&[(100 * u32::from(number), if value <= capacity { 2 } else { 50 })]);
+            let mut report = Report::of_seconds(&[(
+                request_count(value) * u32::from(number),
+                if value <= capacity { 2 } else { 50 },
+            )]);
             report.verdict = judge(&report, &Facts::default());
+            report.bottleneck.limit = Some(format!("the disk at {value}"));
             Ok(report)
         };
         (sweep(&course, measure).await.unwrap(), order)
@@ -262,6 +297,18 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn a_search_judges_no_rate_with_few_requests_and_names_the_next_limit() {
+        let ten_seconds = |rate| 10 * u32::try_from(rate).unwrap();
+        let (sweep, order) = swept_with(search(), 0, usize::MAX, ten_seconds).await;
+        assert_eq!((order.iter().min(), sweep.best_value), (Some(&62), None));
+        assert!(sweep.text().contains("a p99 needs 1,000 requests"), "{}", sweep.text());
+        let (sweep, _) =
+            swept_with(Course { values: vec![10], ..search() }, 420, usize::MAX, ten_seconds).await;
+        assert_eq!((sweep.best_value, sweep.status()), (Some(414), Status::Ok));
+        assert!(sweep.text().contains("at 452 ops/s the limit was: the disk at 452"), "{}", sweep.text());
+    }
+
+    #[tokio::test]
     async fn values_take_turns_and_give_medians() {
         let course = Course {
             axis: Some(Axis::Regions),
@@ -273,19 +320,19 @@ mod tests {
         let (sweep, order) = swept(course, 5, usize::MAX).await;
         assert_eq!(order, [9, 1, 9, 1, 9, 1]);
         assert_eq!(sweep.points.iter().map(|point| point.value).collect::<Vec<_>>(), [Some(1), Some(9)]);
-        assert_eq!(sweep.points[0].per_second, Some(Spread { median: 200.0, min: 100.0, max: 300.0 }));
+        assert_eq!(sweep.points[0].per_second, Some(Spread { median: 2_000.0, min: 1_000.0, max: 3_000.0 }));
     }
 
     #[test]
     fn a_rate_that_is_not_reached_or_not_sustained_is_not_kept() {
         let is_kept = |rate, debt_per_sample: f64| {
-            let mut run = Report::of_seconds(&[(100, 2)]);
+            let mut run = Report::of_seconds(&[(1_000, 2)]);
             run.meta.rate = Some(rate);
             run.costs.pending_compactions = (0..9).map(|at| (0.0, f64::from(at) * debt_per_sample)).collect();
             run.verdict = judge(&run, &Facts::default());
             Point::new(None, vec![run], Some(1.0)).is_kept.unwrap()
         };
-        assert_eq!([is_kept(100.0, 0.0), is_kept(200.0, 0.0), is_kept(100.0, 1e8)], [true, false, false]);
+        assert_eq!([is_kept(1e3, 0.0), is_kept(2e3, 0.0), is_kept(1e3, 1e8)], [true, false, false]);
     }
 
     #[tokio::test]

@@ -9,6 +9,7 @@ use ctl::{
 use super::{Axis, Point, Spread, Sweep};
 use crate::{
     figures::{float, rounded, short, whole},
+    limits::P99_REQUESTS_MIN,
     report::{Report, Status},
 };
 
@@ -65,7 +66,11 @@ impl Sweep {
             Some(Spread { median, .. }) => format(median),
         };
         let row = |point: &Point| {
-            let remark = if point.is_kept == Some(false) { ", target missed" } else { "" };
+            let remark = match point.is_kept {
+                Some(false) => ", target missed",
+                None if self.p99_max_seconds.is_some() => ", too few requests",
+                Some(true) | None => "",
+            };
             [
                 point.value.map_or_else(|| point.runs.len().to_string(), ctl::count),
                 cell(point.per_second, rounded),
@@ -106,6 +111,11 @@ impl Sweep {
         }
         lines.extend(self.stopped.iter().map(|reason| format!("runs are missing: {reason}")));
         lines.extend(self.answer());
+        if let Some((rate, limit)) =
+            self.first_miss().and_then(|point| point.value).zip(self.next_limit.as_ref())
+        {
+            lines.push(format!("at {} ops/s the limit was: {limit}", ctl::count(rate)));
+        }
         lines.push(format!("verdict: {}", self.status()));
         lines
     }
@@ -119,6 +129,12 @@ impl Sweep {
             }
             Some(value) => {
                 format!("{} has the highest throughput that meets a p99 of {limit}", axis.with(value))
+            }
+            None if self.points.iter().any(|point| point.p99_seconds.is_none()) => {
+                let count = ctl::count(P99_REQUESTS_MIN);
+                format!(
+                    "no run meets a p99 of {limit}, but some were too short: a p99 needs {count} requests"
+                )
             }
             None => format!("no run meets a p99 of {limit}"),
         })

@@ -211,7 +211,8 @@ impl Context {
         let action = format!("ask for region {region_id}");
         let answer =
             self.request(&action, async |mut admin| admin.list_regions(request.clone()).await).await?;
-        regions_in(answer).next().ok_or_else(|| {
+        // The id zero asks for all regions.
+        regions_in(answer).find(|found| region_of(&found.view).id == region_id).ok_or_else(|| {
             Failure::new(Code::NotFound, format!("there is no region {region_id}"))
                 .hint("`sheaf region list` shows them")
         })

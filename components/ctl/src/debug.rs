@@ -7,12 +7,14 @@ use proto::admin::VitalsRequest;
 use serde_json::json;
 
 use crate::{
-    Changing, Code, Failure, Result, console::overview, events, key_format::KeyFormat, op, print_line,
-    region::show, setting, status, units,
+    Changing, Code, Failure, Result, clients, console::overview, events, key_format::KeyFormat, op,
+    print_line, region::show, setting, slow, status, units,
 };
 
 /// Fields of log lines with the text of an error, which may quote a key.
 const QUOTING_FIELDS: [&str; 3] = ["error", "failure", "panic"];
+
+const SLOW_REQUESTS_MAX: usize = 200;
 
 #[derive(clap::Subcommand)]
 pub enum Verb {
@@ -69,6 +71,8 @@ pub(crate) async fn run(Verb::Bundle { out, since, changing }: Verb) -> Result<C
         "status": status::answer(&context, &status).await.into_json(),
         "settings": setting::list(&context).await?.into_json(),
         "operations": operations.iter().map(op::Line::new).collect::<Vec<_>>(),
+        "clients": clients::answer(&context).await?.into_json(),
+        "slow": slow::answer(&context, slow::SINCE_MAX, None, SLOW_REQUESTS_MAX).await?.into_json(),
         "regions": regions,
         "stores": stores,
         "log": log.into_iter().map(events::Line::new).collect::<Vec<_>>(),

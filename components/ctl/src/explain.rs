@@ -143,6 +143,11 @@ const ENTRIES: &[Entry] = &[
         remedy: "Run stores on three machines or more. Replicas then spread automatically: sheaf op list",
     },
     Entry {
+        word: "leader-zones",
+        meaning: "The setting leader_zones names a zone that no store has, so leaders may be far from their clients.",
+        remedy: "Compare it with the zones in `sheaf store list`. Then: sheaf setting set leader_zones ZONE",
+    },
+    Entry {
         word: "no-leader",
         meaning: "A region has no leader, so it can be neither read nor written. An election takes about a second.",
         remedy: "Wait. If it persists: sheaf region show ID",
@@ -179,6 +184,11 @@ const ENTRIES: &[Entry] = &[
         remedy: "Keep all directories. If every region serves: sheaf store drain ID, then sheaf store forget ID. If not, one history must go: \
                  stop the stores that served together with the older copy, and run `sheaf recover plan --out plan.json` at the store that its log names. \
                  That loses the writes since the copy started.",
+    },
+    Entry {
+        word: "noisy-client",
+        meaning: "One client causes most of the load of a store that is overloaded. The store shares its capacity fairly, but other clients still wait longer.",
+        remedy: "To see all clients: sheaf top --by client. To limit one: sheaf role grant NAME --rate N --bandwidth SIZE",
     },
     Entry {
         word: "overloaded",

@@ -148,7 +148,7 @@ async fn change(
     Ok(is_agreed)
 }
 
-async fn list(context: &Context) -> Result<Answer> {
+pub(crate) async fn list(context: &Context) -> Result<Answer> {
     let (_, status) = context.settings().await?;
     let settings = settings_of(&status);
     let lines = settings.feeds.list.iter().map(|feed| {

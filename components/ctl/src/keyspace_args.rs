@@ -169,6 +169,20 @@ fn number_of(name: &str, found: Option<u32>) -> Result<u32> {
     })
 }
 
+/// Returns the settings, unless the cluster lacks a feature. Older stores would ignore its fields in a request.
+pub(crate) fn settings_with(
+    status: &ClusterStatusResponse,
+    feature: types::Feature,
+) -> Result<ClusterSettings> {
+    Some(settings_of(status)).filter(|it| it.cluster_version.has(feature)).ok_or_else(|| {
+        Failure::new(
+            Code::Refused,
+            format!("nothing was done: this needs cluster version {}", feature.since()),
+        )
+        .hint("finish the upgrade: sheaf upgrade status")
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -18,6 +18,7 @@ mod backup;
 mod cert;
 mod change;
 mod check;
+mod clients;
 mod cluster;
 mod connection;
 mod console;
@@ -54,6 +55,7 @@ mod role;
 mod safe_point;
 mod setting;
 mod settle;
+mod slow;
 mod status;
 mod store;
 mod table;
@@ -96,8 +98,10 @@ pub enum Verb {
     Status(status::Args),
     /// List everything that needs attention, and the bottleneck of a slow cluster.
     Check(check::Args),
-    /// Show the busiest stores and regions, each second.
+    /// Show the busiest stores and regions, or clients, each second.
     Top(top::Args),
+    /// List the slowest recent requests, with the time of each stage.
+    Slow(slow::Args),
     /// Show throughput, latency, errors and disks over the last minutes or hours.
     History(history::Args),
     /// List the events of the cluster, or its audit trail.
@@ -135,7 +139,7 @@ pub enum Verb {
     /// Make, list and check certificates.
     #[command(subcommand)]
     Cert(cert::Verb),
-    /// Grant and revoke the roles of certificates.
+    /// Grant and revoke the roles of certificates, and set the quotas of clients.
     #[command(subcommand)]
     Role(role::Verb),
     /// Recover regions that have permanently lost a majority of their replicas.
@@ -160,6 +164,7 @@ impl Verb {
                 Verb::Status(args) => status::run(args).await,
                 Verb::Check(args) => check::run(args).await,
                 Verb::Top(args) => top::run(args).await,
+                Verb::Slow(args) => slow::run(args).await,
                 Verb::History(args) => history::run(args).await,
                 Verb::Events(args) => events::run(args).await,
                 Verb::Store(verb) => store::run(verb).await,

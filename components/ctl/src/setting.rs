@@ -11,6 +11,7 @@ use types::Balance;
 use crate::{
     Code, Context, Failure, Result,
     change::Changing,
+    keyspace_args::settings_with,
     moment::Moment,
     output::{Answer, Reading},
     print_line,
@@ -91,6 +92,8 @@ pub enum Name {
     ScrubEvery,
     /// The time for which the changes of feeds are kept for watches and continuous backups, from 5s to 30d.
     ChangeLife,
+    /// The log filter of all stores, such as `info,store=debug`, or `config` for that in each store's configuration.
+    LogFilter,
 }
 
 /// A setting, as answers show it.
@@ -155,6 +158,9 @@ async fn change(changing: &Changing, name: Name, value: &str, expected: Option<S
     };
     let (mut request, context) = (parse(value)?, changing.endpoints.context()?);
     let (settings, status) = context.settings().await?;
+    if name == Name::LogFilter {
+        settings_with(&status, types::Feature::Quotas)?;
+    }
     let old = name.line(&settings).value;
     if let Some(expected) = expected {
         if parse(&expected)? != parse(&old)? {
@@ -180,7 +186,7 @@ async fn change(changing: &Changing, name: Name, value: &str, expected: Option<S
 }
 
 impl Name {
-    const ALL: [Name; 11] = [
+    const ALL: [Name; 12] = [
         Name::Balancing,
         Name::ReplaceAfter,
         Name::SessionLife,
@@ -192,6 +198,7 @@ impl Name {
         Name::BalanceBy,
         Name::ScrubEvery,
         Name::ChangeLife,
+        Name::LogFilter,
     ];
 
     /// Returns the name in the stores' rows, in backups and in JSON.
@@ -212,6 +219,7 @@ impl Name {
             Name::BalanceBy => "balance_by",
             Name::ScrubEvery => "scrub_every",
             Name::ChangeLife => "change_life",
+            Name::LogFilter => "log_filter",
         }
     }
 
@@ -227,6 +235,7 @@ impl Name {
             Name::Replicas => "3",
             Name::BalanceBy => "all",
             Name::ScrubEvery => "7d",
+            Name::LogFilter => "config",
         }
     }
 
@@ -245,6 +254,8 @@ impl Name {
             Name::VersionLife => units::exactly(Duration::from_millis(row.version_life_millis)),
             Name::ChangeLife if row.change_life_millis == 0 => self.default().to_owned(),
             Name::ChangeLife => units::exactly(Duration::from_millis(row.change_life_millis)),
+            Name::LogFilter if row.log_filter.is_empty() => self.default().to_owned(),
+            Name::LogFilter => row.log_filter.clone(),
             Name::Replicas => row.voter_count.to_string(),
             Name::BalanceBy => kinds_of(row),
             Name::ScrubEvery => {
@@ -286,6 +297,8 @@ impl Name {
                 request.voter_count = Some(count.parse().or(Err("a region has 1, 3, 5 or 7 replicas"))?)
             }
             (Name::BalanceBy, kinds) => request.balance_by = Some(balancing(kinds)?),
+            (Name::LogFilter, "config") => request.log_filter = Some(String::new()),
+            (Name::LogFilter, filter) => request.log_filter = Some(filter.to_owned()),
             (Name::ScrubEvery, _) => request.scrub_every_millis = Some(millis_or_never(value)?),
         }
         Ok(request)

@@ -7,7 +7,7 @@ use proto::admin::VitalsRequest;
 use serde_json::json;
 
 use crate::{
-    Code, Context, Result,
+    Code, Context, Result, clients,
     cluster::{Pace, store_lines},
     key_format::KeyFormat,
     output::{Answer, Reading},
@@ -24,9 +24,10 @@ const REGION_COUNT: usize = 5;
 
 /// The flags of `top`.
 #[derive(Debug, clap::Args)]
-#[command(after_help = "Example: sheaf top --by latency --once")]
+#[command(after_help = "Example: sheaf top --by latency --once\nExample: sheaf top --by client --once")]
 pub struct Args {
-    /// The order of the stores and regions. Regions have no latency, and are then sorted by writes.
+    /// The order of the stores and regions. Regions have no latency, and are then sorted by writes. `client` lists the
+    /// clients in their place.
     #[arg(long, value_enum, default_value_t = Order::Writes)]
     by: Order,
     /// Print once, and exit.
@@ -41,6 +42,7 @@ enum Order {
     Writes,
     Reads,
     Latency,
+    Client,
 }
 
 pub(crate) async fn run(mut args: Args) -> Result<Code> {
@@ -49,16 +51,16 @@ pub(crate) async fn run(mut args: Args) -> Result<Code> {
 }
 
 async fn answer(context: &Context, order: Order) -> Result<Answer> {
+    let key: fn(&Pace) -> Cell = match order {
+        Order::Writes => |pace| Cell::count(pace.writes_per_second),
+        Order::Reads => |pace| Cell::count(pace.reads_per_second),
+        Order::Latency => |pace| pace.p99().into(),
+        Order::Client => return clients::answer(context).await,
+    };
     let status = context.status_with(Some(VitalsRequest::default())).await?;
     let stores = store_lines(&status);
     let mut paces: Vec<_> = stores.iter().filter_map(|store| Some((store.id, store.pace?))).collect();
-    paces.sort_by_key(|(_, pace)| {
-        Reverse(match order {
-            Order::Writes => Cell::count(pace.writes_per_second),
-            Order::Reads => Cell::count(pace.reads_per_second),
-            Order::Latency => pace.p99().into(),
-        })
-    });
+    paces.sort_by_key(|(_, pace)| Reverse(key(pace)));
     let measure = if order == Order::Reads { Measure::Reads } else { Measure::Writes };
     let regions = top::busiest(
         &context.known_regions(&status, KeyRange::ALL, None).await?,

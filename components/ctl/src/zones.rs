@@ -44,6 +44,13 @@ fn danger(status: &ClusterStatusResponse) -> String {
     format!("the loss of {} would stop regions", names.join(", or of "))
 }
 
+/// Returns the names in `leader_zones` that no store has, in a sentence.
+pub(crate) fn unknown_leader_zones(status: &ClusterStatusResponse) -> Option<String> {
+    let named = status.settings.iter().flat_map(|settings| &settings.leader_zones).map(String::as_str);
+    let unknown: Vec<_> = named.filter(|zone| rows(status).all(|row| zone_of(row) != *zone)).collect();
+    (!unknown.is_empty()).then(|| format!("leader_zones names {}, but no store is there", unknown.join(", ")))
+}
+
 /// Returns each oddity of the labels, with the stores that it concerns.
 pub(crate) fn odd_labels(status: &ClusterStatusResponse) -> Vec<(String, Vec<u64>)> {
     let mut found = Vec::new();
@@ -109,6 +116,15 @@ mod tests {
             }
         }
         ClusterStatusResponse { vital_zones: vital_zones.iter().map(ToString::to_string).collect(), ..status }
+    }
+
+    #[test]
+    fn check_names_a_leader_zone_without_a_store() {
+        for (zone, wanted) in [("a", &[][..]), ("west-a", &["leader-zones"])] {
+            let mut status = labelled(["zone=a", "zone=b", "zone=c"], &[]);
+            status.settings.get_or_insert_default().leader_zones = vec![zone.to_owned()];
+            assert_eq!(codes(&status), wanted);
+        }
     }
 
     #[test]

@@ -68,8 +68,8 @@ pub(crate) const FIXED_LEN: usize = 10;
 /// The length of the keys that hold a row byte and two numbers.
 const PAIR_LEN: usize = 18;
 
-/// The length of the keys of session rows.
-const SESSION_LEN: usize = 25;
+/// The length of a session's key, without its holder and with it.
+const SESSION_LENS: (usize, usize) = (25, 29);
 
 /// A parsed key of the KV engine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -166,6 +166,19 @@ pub struct SessionRow {
     pub client_id: u64,
     /// Zero names the row of the session itself, and another number a kept answer.
     pub sequence: u64,
+    /// The [holder](types::SessionStamp::holder) of the session.
+    pub holder: u32,
+}
+
+/// The engine key of a [`SessionRow`]. A holder of zero is left out.
+pub struct SessionKey([u8; SESSION_LENS.1]);
+
+impl std::ops::Deref for SessionKey {
+    type Target = [u8];
+
+    fn deref(&self) -> &[u8] {
+        self.0.strip_suffix(&[0; 4]).unwrap_or(&self.0)
+    }
 }
 
 /// Returns the key of a client's pair, in parts for [`engine::KvBatch`].
@@ -252,13 +265,14 @@ pub fn tombstone_key(region_id: RegionId, peer_id: PeerId) -> [u8; PAIR_LEN] {
 
 /// Returns the key of a row of a region's sessions.
 #[must_use]
-pub fn session_key(region_id: RegionId, row: SessionRow) -> [u8; SESSION_LEN] {
-    let mut key = [0; SESSION_LEN];
+pub fn session_key(region_id: RegionId, row: SessionRow) -> SessionKey {
+    let mut key = [0; SESSION_LENS.1];
     key[0] = KIND_SESSION;
     key[1..9].copy_from_slice(&region_id.0.to_be_bytes());
     key[9..17].copy_from_slice(&row.client_id.to_be_bytes());
-    key[17..].copy_from_slice(&row.sequence.to_be_bytes());
-    key
+    key[17..SESSION_LENS.0].copy_from_slice(&row.sequence.to_be_bytes());
+    key[SESSION_LENS.0..].copy_from_slice(&row.holder.to_be_bytes());
+    SessionKey(key)
 }
 
 /// Returns the engine keys of every row of a region's sessions.
@@ -332,8 +346,14 @@ pub fn parse(key: &[u8]) -> Option<Key<'_>> {
     match *kind {
         KIND_SESSION => {
             let (region_id, row) = body.split_at_checked(8)?;
-            let (client_id, sequence) = row.split_at_checked(8)?;
-            let row = SessionRow { client_id: number(client_id)?, sequence: number(sequence)? };
+            let (client_id, rest) = row.split_at_checked(8)?;
+            let (sequence, holder) = match rest.split_at_checked(8)? {
+                (sequence, []) => (sequence, 0),
+                (sequence, holder) => {
+                    (sequence, Some(u32::from_be_bytes(holder.try_into().ok()?)).filter(|it| *it != 0)?)
+                }
+            };
+            let row = SessionRow { client_id: number(client_id)?, sequence: number(sequence)?, holder };
             Some(Key::Session(RegionId(number(region_id)?), row))
         }
         KIND_LOCAL => match body.split_first()? {
@@ -428,7 +448,8 @@ mod tests {
         assert_eq!(&lifecycle_mark_key(0x0102), b"lm\0\0\0\0\0\0\x01\x02");
         let tombstone = tombstone_key(RegionId(0x0102), PeerId(0x0304));
         assert_eq!(&tombstone, b"lt\0\0\0\0\0\0\x01\x02\0\0\0\0\0\0\x03\x04");
-        let session = session_key(RegionId(0x0102), SessionRow { client_id: 0x0304, sequence: 0x0506 });
+        let session =
+            session_key(RegionId(0x0102), SessionRow { client_id: 0x0304, sequence: 0x0506, holder: 0 });
         let numbers = b"\0\0\0\0\0\0\x01\x02\0\0\0\0\0\0\x03\x04\0\0\0\0\0\0\x05\x06";
         assert_eq!(session[..], [b"c", &numbers[..]].concat());
     }
@@ -445,8 +466,9 @@ mod tests {
         assert_eq!(parse(&lifecycle_mark_key(9)), Some(Key::LifecycleMark(9)));
         let tombstone = tombstone_key(RegionId(7), PeerId(u64::MAX));
         assert_eq!(parse(&tombstone), Some(Key::Tombstone(RegionId(7), PeerId(u64::MAX))));
-        let row = SessionRow { client_id: u64::MAX, sequence: 3 };
-        assert_eq!(parse(&session_key(RegionId(7), row)), Some(Key::Session(RegionId(7), row)));
+        for row in [0, 1 << 24].map(|holder| SessionRow { client_id: u64::MAX, sequence: 3, holder }) {
+            assert_eq!(parse(&session_key(RegionId(7), row)), Some(Key::Session(RegionId(7), row)));
+        }
         assert_eq!(parse_user(b"uk"), Some(&b"k"[..]));
         assert_eq!(parse_user(b"sk"), None);
         assert_eq!(parse_system(b"sk"), Some(&b"k"[..]));
@@ -487,9 +509,10 @@ mod tests {
             join(user_key(b"")),
             join(user_key(b"b")),
             join(user_key(&[0xff; 9000])),
-            session_key(RegionId(2), SessionRow { client_id: 0, sequence: 0 }).to_vec(),
-            session_key(RegionId(2), SessionRow { client_id: u64::MAX, sequence: u64::MAX }).to_vec(),
-            session_key(RegionId(3), SessionRow { client_id: 0, sequence: 0 }).to_vec(),
+            session_key(RegionId(2), SessionRow { client_id: 0, sequence: 0, holder: 0 }).to_vec(),
+            session_key(RegionId(2), SessionRow { client_id: u64::MAX, sequence: u64::MAX, holder: 0 })
+                .to_vec(),
+            session_key(RegionId(3), SessionRow { client_id: 0, sequence: 0, holder: 0 }).to_vec(),
             merge_key(RegionId(2)).to_vec(),
             tombstone_key(RegionId(2), PeerId(0)).to_vec(),
             tombstone_key(RegionId(2), PeerId(u64::MAX)).to_vec(),

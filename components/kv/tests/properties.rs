@@ -14,7 +14,7 @@ fn bytes() -> impl Strategy<Value = Vec<u8>> {
 
 fn encode(key: Key<'_>) -> Vec<u8> {
     match key {
-        Key::Session(region_id, row) => keys::session_key(region_id, row).into(),
+        Key::Session(region_id, row) => keys::session_key(region_id, row).to_vec(),
         Key::Absorbed(region_id) => keys::absorbed_key(region_id).into(),
         Key::LifecycleMark(sequence) => keys::lifecycle_mark_key(sequence).into(),
         Key::Tombstone(region_id, peer_id) => keys::tombstone_key(region_id, peer_id).into(),
@@ -39,7 +39,8 @@ proptest! {
     fn every_kind_of_key_comes_back([region, client_id, sequence] in any::<[u64; 3]>(), body in bytes()) {
         let region_id = RegionId(region);
         for key in [
-            Key::Session(region_id, SessionRow { client_id, sequence }),
+            Key::Session(region_id, SessionRow { client_id, sequence, holder: 0 }),
+            Key::Session(region_id, SessionRow { client_id, sequence, holder: 256 }),
             Key::Absorbed(region_id),
             Key::LifecycleMark(sequence),
             Key::Tombstone(region_id, PeerId(sequence)),

@@ -121,6 +121,6 @@ pub use request::{
     Proposal, ReadRequest, RequestContext, Responder,
     admin::{AdminAction, AdminRequest, LastSplit, SplitKeys},
 };
-pub use stages::Stages;
+pub use stages::{Marks, Stages};
 pub use txn::{Contention, LockWait, gates::DeletionGate};
 pub use view::RegionStatus;

@@ -20,6 +20,19 @@ pub struct Stages {
     pub fsync: Latency,
 }
 
+/// The times at which one request has passed the stages. Zero: it has not got there, or had no need to.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Marks {
+    /// A write has got the timestamp of placement for which it waited.
+    pub stamped: Instant,
+    /// It has left the queue.
+    pub taken: Instant,
+    /// A write is durable on this store.
+    pub durable: Instant,
+    /// A majority has a write, or has confirmed a read.
+    pub confirmed: Instant,
+}
+
 /// The times at which the writes of one entry reached each stage.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct StageTimes {
@@ -31,6 +44,11 @@ pub(crate) struct StageTimes {
 }
 
 impl StageTimes {
+    pub(crate) fn note_in(self, marks: &mut Marks) {
+        let durable = self.durable.unwrap_or(self.committed);
+        (marks.taken, marks.durable, marks.confirmed) = (self.proposed, durable, self.committed);
+    }
+
     /// Returns the time that the writes have spent on this store, without the wait for other stores.
     pub(crate) fn own_wait(self, applied: Instant) -> Duration {
         self.durable.unwrap_or(self.committed).since(self.arrived) + applied.since(self.committed)

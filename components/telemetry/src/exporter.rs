@@ -7,6 +7,20 @@ use crate::{
     names::{self, Kind, Metric},
 };
 
+/// The gauges for which zero would be a statement, such as that a disk is full. They are absent until they are measured.
+const MEASURED: [&str; 7] = [
+    names::STORE_ROOM_BYTES,
+    names::STORE_AVAILABLE_BYTES,
+    names::STORE_CAPACITY_BYTES,
+    names::LEDGER_LIMIT_BYTES,
+    names::KV_DISK_BYTES,
+    names::LOG_DISK_BYTES,
+    names::BACKUP_LAST_SECONDS,
+];
+
+/// The series of a metric with one label, by the values of that label.
+pub type Series<'a, T> = (&'a str, Vec<(&'a str, T)>);
+
 #[derive(Clone)]
 pub struct Exporter {
     handle: PrometheusHandle,
@@ -31,7 +45,10 @@ impl Exporter {
                 Kind::Gauge => metrics::describe_gauge!(metric.name, metric.help),
                 Kind::Histogram => metrics::describe_histogram!(metric.name, metric.help),
             }
-            if metric.labels.is_empty() && !metric.name.ends_with("_seconds_total") {
+            if metric.labels.is_empty()
+                && !metric.name.ends_with("_seconds_total")
+                && !MEASURED.contains(&metric.name)
+            {
                 show_at_zero(metric);
             }
         }
@@ -39,18 +56,33 @@ impl Exporter {
     }
 
     /// Returns every metric in the text format of Prometheus. The caller adds the counters of seconds, because the recorder's
-    /// are whole numbers, and the histograms that the process keeps itself, each with the values of its one label.
+    /// are whole numbers, and the counters and histograms that the process keeps itself, because the recorder never drops a series.
     #[must_use]
-    pub fn render(&self, seconds: &[(&str, f64)], latencies: &[(&str, Vec<(&str, Samples)>)]) -> String {
+    pub fn render(
+        &self,
+        seconds: &[(&str, f64)],
+        counters: &[Series<'_, u64>],
+        latencies: &[Series<'_, Samples>],
+    ) -> String {
         let mut text = self.handle.render();
         for Metric { name, help, labels, .. } in names::ALL {
             if let Some((_, seconds)) = seconds.iter().find(|(given, _)| given == name) {
                 text += &format!("# HELP {name} {help}\n# TYPE {name} counter\n{name} {seconds}\n");
             }
+            let label = |value: &str| {
+                let escaped = value.replace('\\', r"\\").replace('"', "\\\"").replace('\n', r"\n");
+                format!("{}=\"{escaped}\"", labels[0])
+            };
+            if let Some((_, series)) = counters.iter().find(|(given, _)| given == name) {
+                text += &format!("# HELP {name} {help}\n# TYPE {name} counter\n");
+                text.extend(
+                    series.iter().map(|(value, count)| format!("{name}{{{}}} {count}\n", label(value))),
+                );
+            }
             if let Some((_, series)) = latencies.iter().find(|(given, _)| given == name) {
                 text += &format!("# HELP {name} {help}\n# TYPE {name} histogram\n");
                 for (value, samples) in series {
-                    text += &histogram(name, &format!("{}=\"{value}\"", labels[0]), samples);
+                    text += &histogram(name, &label(value), samples);
                 }
             }
         }

@@ -22,12 +22,12 @@ pub mod names;
 mod throttle;
 
 #[cfg(feature = "exporter")]
-pub use exporter::{Exporter, InstallError};
+pub use exporter::{Exporter, InstallError, Series};
 #[cfg(feature = "exporter")]
 pub use journal::{Journal, Line};
 pub use latency::{Latency, Samples};
 #[cfg(feature = "exporter")]
-pub use logging::{LogFormat, LoggingError, start_logging};
+pub use logging::{LogFilter, LogFormat, LoggingError, start_logging};
 
 /// The name of the log lines that `sheaf events` shows beside warnings. Their message is a whole sentence.
 pub const EVENT: &str = "event";

@@ -2,7 +2,7 @@
 
 use std::{io, str::FromStr};
 
-use tracing_subscriber::{EnvFilter, filter::LevelFilter, fmt, prelude::*, registry};
+use tracing_subscriber::{EnvFilter, Registry, filter::LevelFilter, fmt, prelude::*, registry, reload};
 
 use crate::{Journal, throttle::Throttle};
 
@@ -26,6 +26,24 @@ pub enum LoggingError {
     Init(#[from] tracing_subscriber::util::TryInitError),
 }
 
+/// The filter of the process's log lines.
+pub struct LogFilter(reload::Handle<EnvFilter, Registry>);
+
+impl LogFilter {
+    pub fn set(&self, filter: &str) -> Result<(), LoggingError> {
+        self.0.reload(parse(filter)?).expect("the subscriber lasts as long as the process");
+        Ok(())
+    }
+
+    pub fn check(filter: &str) -> Result<(), LoggingError> {
+        parse(filter).map(drop)
+    }
+}
+
+fn parse(filter: &str) -> Result<EnvFilter, LoggingError> {
+    EnvFilter::try_new(filter).map_err(|source| LoggingError::Filter { filter: filter.to_owned(), source })
+}
+
 impl FromStr for LogFormat {
     type Err = String;
 
@@ -45,9 +63,8 @@ pub fn start_logging<W: io::Write + 'static>(
     format: LogFormat,
     filter: &str,
     output: fn() -> W,
-) -> Result<Journal, LoggingError> {
-    let filter = EnvFilter::try_new(filter)
-        .map_err(|source| LoggingError::Filter { filter: filter.to_owned(), source })?;
+) -> Result<(Journal, LogFilter), LoggingError> {
+    let (filter, handle) = reload::Layer::new(parse(filter)?);
     let throttle = Throttle::default();
     let output = fmt::writer::MakeWriterExt::with_filter(output, move |metadata| throttle.passes(metadata));
     let lines = fmt::layer().with_writer(output);
@@ -60,5 +77,5 @@ pub fn start_logging<W: io::Write + 'static>(
         .with(lines.with_filter(filter))
         .with(journal.clone().with_filter(LevelFilter::INFO))
         .try_init()?;
-    Ok(journal)
+    Ok((journal, LogFilter(handle)))
 }

@@ -184,6 +184,10 @@ metrics! {
     SERVER_REQUEST_SECONDS = "sheaf_server_request_seconds", Histogram, ["method"], "Time from the arrival of a request to its successful answer, also within BatchCommands.";
     SERVER_REFUSED = "sheaf_server_refused_total", Counter, ["error"], "Client requests that were answered with an error.";
     SERVER_OVERLOADED = "sheaf_server_overload_refusals_total", Counter, [], "Requests and connections that were refused because a limit of this store was reached.";
+    CLIENT_REQUEST_SECONDS = "sheaf_client_request_seconds", Histogram, ["client"], "Time of successful requests, by the name of the caller's certificate, or by its IP address without TLS. This and the next three show the 32 busiest callers.";
+    CLIENT_WRITTEN_BYTES = "sheaf_client_written_bytes_total", Counter, ["client"], "Bytes of the caller's successful writes.";
+    CLIENT_READ_BYTES = "sheaf_client_read_bytes_total", Counter, ["client"], "Bytes of the keys and values in the answers to the caller.";
+    CLIENT_REFUSED = "sheaf_client_refused_total", Counter, ["client"], "Requests of the caller that were refused as busy, or for its quota.";
     SERVER_CONNECTIONS = "sheaf_server_connections", Gauge, [], "Open connections of clients, other stores and operators.";
     SERVER_CONNECTIONS_REFUSED = "sheaf_server_connections_refused_total", Counter, [], "Connections that were refused because the store was at its limit of connections.";
     SERVER_CONNECTIONS_EVICTED = "sheaf_server_connections_evicted_total", Counter, [], "Connections of the host with the most that were closed for new ones.";

@@ -370,6 +370,9 @@ pub struct SessionStamp {
     /// True if the request is one of several parts of a write that a split has divided after its first attempt. The parts
     /// share the number, and a merge may bring them to one region again.
     pub is_part: bool,
+    /// Zero, or a hash of the name of a client that is limited to prefixes. Sessions of different holders share nothing, so such a
+    /// client cannot read the answers of another one, or suppress its writes, by using its id.
+    pub holder: u32,
 }
 
 /// The reason why a region refused a request of a session. It did not carry the request out this time.

@@ -43,7 +43,7 @@ mod token;
 pub mod txn;
 mod version;
 
-pub use access::{AccessRole, Rights};
+pub use access::{AccessRole, Quota, Rights};
 pub use backoff::Backoff;
 pub use backup::{
     BackupPeer, BackupRead, CutReport, CutStep, LastBackup, LogEnd, OpenRestore, Page, RestoreStage,

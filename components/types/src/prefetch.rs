@@ -121,6 +121,7 @@ impl<T: Prefetch> Prefetch for (crate::Index, T) {
 prefetch! {
     u8 {}
     u64 {}
+    (u64, u32) {}
     crate::PeerId {}
     crate::PeerIdentity {}
     crate::Entry { payload }

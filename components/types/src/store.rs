@@ -139,6 +139,10 @@ pub struct ClusterSettings {
     pub undated: Undated,
     /// Rights by the name of a certificate. They replace those that the certificate itself names.
     pub grants: BTreeMap<String, Rights>,
+    /// In order of their names. They are no part of `grants`, so that a limit never changes what a certificate may do.
+    pub quotas: Vec<crate::Quota>,
+    /// The filter for the log lines of all stores. Empty: each uses that of its configuration.
+    pub log_filter: String,
     /// The number of changes so far.
     pub revision: u64,
     /// The author and the time of the last change of each setting.

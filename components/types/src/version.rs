@@ -32,6 +32,10 @@ pub enum Feature {
     SettledDeletions,
     /// The files that carry the pairs of a batch put beside the log, and the command that ingests one.
     Loads,
+    /// The quotas and the log filter in the settings.
+    Quotas,
+    /// The sessions of clients that are limited to prefixes.
+    SessionHolders,
 }
 
 impl Feature {
@@ -46,7 +50,9 @@ impl Feature {
             | Feature::Confirmations
             | Feature::ExpiryChanges
             | Feature::SettledDeletions
-            | Feature::Loads => ClusterVersion(5),
+            | Feature::Loads
+            | Feature::Quotas
+            | Feature::SessionHolders => ClusterVersion(5),
         }
     }
 }

@@ -112,7 +112,10 @@ fn steps_between(previous: SessionStamp, stamp: SessionStamp) -> Option<(i32, i3
     let step = |from: u64, to: u64| i32::try_from(to.checked_signed_diff(from)?).ok();
     let steps =
         (step(previous.sequence, stamp.sequence)?, step(previous.low_water_mark, stamp.low_water_mark)?);
-    (stamp.client_id == previous.client_id && !stamp.is_part && steps.0 != 0).then_some(steps)
+    ((stamp.client_id, stamp.holder) == (previous.client_id, previous.holder)
+        && !stamp.is_part
+        && steps.0 != 0)
+        .then_some(steps)
 }
 
 fn decode_request(request: wire::Request, previous: Option<SessionStamp>) -> Result<Request> {
@@ -203,7 +206,7 @@ impl TryFrom<wire::request::Command> for Command {
 }
 
 same_fields! {
-    SessionStamp { client_id, sequence, low_water_mark, is_part }
+    SessionStamp { client_id, sequence, low_water_mark, is_part, holder }
     Pair { key, value, ttl_seconds }
     CompareAndSwap { key, expected, replacement, ttl_seconds }
 }
@@ -305,8 +308,13 @@ mod tests {
                 writes: vec![("1".into(), Some(Bytes::new())), ("2".into(), None)],
             }),
         ];
-        let session =
-            Some(SessionStamp { client_id: 1, sequence: u64::MAX, low_water_mark: 0, is_part: false });
+        let session = Some(SessionStamp {
+            client_id: 1,
+            sequence: u64::MAX,
+            low_water_mark: 0,
+            is_part: false,
+            holder: 0,
+        });
         let requests = commands.into_iter().enumerate();
         let requests = requests
             .map(|(at, command)| Request {
@@ -358,8 +366,8 @@ mod tests {
         let numbers = [0, 1, 2, 1 << 31, (1 << 31) + 1, u64::MAX];
         let mut stamps = vec![None];
         for (sequence, low_water_mark) in numbers.iter().flat_map(|a| numbers.map(|b| (*a, b))) {
-            for (client_id, is_part) in [(1, false), (1, true), (2, false)] {
-                stamps.push(Some(SessionStamp { client_id, sequence, low_water_mark, is_part }));
+            for (client_id, is_part, holder) in [(1, false, 0), (1, true, 0), (2, false, 0), (2, false, 7)] {
+                stamps.push(Some(SessionStamp { client_id, sequence, low_water_mark, is_part, holder }));
             }
         }
         let command = deletions(stamps.iter().flat_map(|a| stamps.iter().flat_map(|b| [*a, *b])));
@@ -369,7 +377,13 @@ mod tests {
     #[test]
     fn the_next_write_of_a_session_adds_four_bytes() {
         let stamp = |sequence| {
-            Some(SessionStamp { client_id: 9, sequence, low_water_mark: sequence - 2, is_part: false })
+            Some(SessionStamp {
+                client_id: 9,
+                sequence,
+                low_water_mark: sequence - 2,
+                is_part: false,
+                holder: 0,
+            })
         };
         let first = encode_command(deletions([stamp(5)]));
         let both = encode_command(deletions([stamp(5), stamp(6)]));
@@ -382,7 +396,8 @@ mod tests {
     #[test]
     fn bytes_of_version_1() {
         let put = Command::Put(Pair { key: "k".into(), value: "v".into(), ttl_seconds: 5 });
-        let session = Some(SessionStamp { client_id: 9, sequence: 2, low_water_mark: 1, is_part: false });
+        let session =
+            Some(SessionStamp { client_id: 9, sequence: 2, low_water_mark: 1, is_part: false, holder: 0 });
         let requests = vec![Request { session, owner: 0, command: put }];
         let command = LogCommand {
             version: ClusterVersion::OLDEST_STORED,

@@ -76,6 +76,7 @@ impl From<RequestContext> for wire::Context {
             sheaf_sequence: session.sequence,
             sheaf_low_water_mark: session.low_water_mark,
             sheaf_is_part: session.is_part,
+            sheaf_holder: session.holder,
             sheaf_owner: context.owner,
             sheaf_is_load: context.is_load,
             sheaf_token: context.token.map(|token| Box::new(token.into())),
@@ -105,6 +106,7 @@ impl TryFrom<wire::Context> for RequestContext {
             sequence: context.sheaf_sequence,
             low_water_mark: context.sheaf_low_water_mark,
             is_part: context.sheaf_is_part,
+            holder: context.sheaf_holder,
         };
         Ok(RequestContext {
             region_id: RegionId(context.region_id),
@@ -207,7 +209,13 @@ mod tests {
             is_stale_read: true,
             owner: 9,
             is_load: true,
-            session: Some(SessionStamp { client_id: 7, sequence: 8, low_water_mark: 9, is_part: false }),
+            session: Some(SessionStamp {
+                client_id: 7,
+                sequence: 8,
+                low_water_mark: 9,
+                is_part: false,
+                holder: 0,
+            }),
             timeout: Some(Duration::from_millis(10)),
             ..sparse.clone()
         };

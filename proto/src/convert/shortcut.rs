@@ -63,6 +63,7 @@ pub(super) fn stamp_behind(previous: SessionStamp, sequence_step: i32, mark_step
         sequence: previous.sequence.wrapping_add_signed(sequence_step.into()),
         low_water_mark: previous.low_water_mark.wrapping_add_signed(mark_step.into()),
         is_part: false,
+        holder: previous.holder,
     }
 }
 
@@ -118,7 +119,7 @@ fn commit(mut fields: Fields<'_>, slice: &impl Fn(&[u8]) -> Bytes) -> Option<Com
 
 fn stamp(mut fields: Fields<'_>) -> Option<SessionStamp> {
     let (client_id, sequence, low_water_mark) = (fields.number(1)?, fields.number(2)?, fields.number(3)?);
-    fields.end().map(|()| SessionStamp { client_id, sequence, low_water_mark, is_part: false })
+    fields.end().map(|()| SessionStamp { client_id, sequence, low_water_mark, is_part: false, holder: 0 })
 }
 
 // Inlined, each key is a constant and each result stays in registers.
@@ -243,7 +244,7 @@ mod tests {
 
     fn entries() -> impl Strategy<Value = LogCommand> {
         let stamp = (1..3_u64, number(), number()).prop_map(|(client_id, sequence, low_water_mark)| {
-            SessionStamp { client_id, sequence, low_water_mark, is_part: false }
+            SessionStamp { client_id, sequence, low_water_mark, is_part: false, holder: 0 }
         });
         let request = (option::weighted(0.8, stamp), commands()).prop_map(|(session, command)| Request {
             session,

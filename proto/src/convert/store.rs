@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use types::{
     AccessRole, Balance, Balancing, ClusterId, ClusterSettings, ClusterVersion, Drain, KeyMode, Keyspace,
-    Rights, StoreId, StoreLoad, StoreRecord, StoreState, StoreStatus, WallTime,
+    Quota, Rights, StoreId, StoreLoad, StoreRecord, StoreState, StoreStatus, WallTime,
     txn::{SafePoints, ServicePoint, Timestamp},
 };
 
@@ -29,7 +29,10 @@ messages! {
     }
 }
 
-messages! { Keyspace => wire::Keyspace { id, name } }
+messages! {
+    Keyspace => wire::Keyspace { id, name }
+    Quota => wire::Quota { name, requests_per_second, bytes_per_second }
+}
 
 message_fields! { ClusterSettings => wire::SettingsRow, StoreLoad => wire::StoreStats, (String, Rights) => wire::Grant }
 
@@ -131,6 +134,8 @@ impl From<ClusterSettings> for wire::SettingsRow {
             session_life_millis: settings.session_life.into_wire(),
             leader_zones: settings.leader_zones,
             grants: settings.grants.into_iter().map(Into::into).collect(),
+            quotas: settings.quotas.into_iter().map(Into::into).collect(),
+            log_filter: settings.log_filter,
             revision: settings.revision,
             changed: settings
                 .changed
@@ -207,6 +212,8 @@ impl TryFrom<wire::SettingsRow> for ClusterSettings {
             scrub_every: row.scrub_every_millis.map(Duration::from_millis),
             leader_zones: row.leader_zones,
             grants: row.grants.into_iter().map(Into::into).collect(),
+            quotas: super::all(row.quotas)?,
+            log_filter: row.log_filter,
             revision: row.revision,
             changed: row
                 .changed
@@ -340,6 +347,12 @@ mod tests {
                 feeds: Box::new(types::feed::Feeds { revision: 9, list: vec![types::feed::Feed::default()] }),
                 undated: [(WallTime(5), WallTime(9))].into_iter().collect(),
                 change_life: Some(Duration::from_secs(60)),
+                quotas: vec![Quota {
+                    name: "shop".to_owned(),
+                    requests_per_second: Some(5),
+                    bytes_per_second: None,
+                }],
+                log_filter: "debug".to_owned(),
                 balance_by: Balancing::of(|kind| kind != Balance::Load),
                 scrub_every: Some(Duration::ZERO),
                 grants: [(

@@ -21,6 +21,7 @@ use super::{
     Access, RegionView, Rule,
     audit::{Origin, range_target},
 };
+use crate::callers::{Callers, Share};
 
 pub(crate) struct Caller {
     pub(super) access: Arc<Access>,
@@ -30,6 +31,8 @@ pub(crate) struct Caller {
     /// The keys that it may use. Empty: all keys.
     ranges: Vec<KeyRange>,
     region_view: OnceLock<RegionView>,
+    session_holder: OnceLock<u32>,
+    share: OnceLock<Arc<Share>>,
 }
 
 /// The evidence of a caller's identity.
@@ -55,7 +58,16 @@ impl Caller {
         };
         let key_mode = access.settings.borrow().key_mode;
         let ranges = rights.prefixes.iter().map(|prefix| Caller::range_of(prefix, key_mode)).collect();
-        Caller { access, address, proof, rights, ranges, region_view: OnceLock::new() }
+        Caller {
+            access,
+            address,
+            proof,
+            rights,
+            ranges,
+            region_view: OnceLock::new(),
+            session_holder: OnceLock::new(),
+            share: OnceLock::new(),
+        }
     }
 
     /// Returns the keys with a prefix. Stock clients end a keyspace with all four bytes of the next one, also after a carry, as
@@ -87,6 +99,20 @@ impl Caller {
     /// Returns the name under which the caller's connections share a limit.
     pub(crate) fn quota_name(&self) -> String {
         self.certificate().map_or_else(|| self.address.ip().to_string(), |own| own.name.clone())
+    }
+
+    /// Returns what the caller's connections have in common. Only a caller that uses keys gets one.
+    pub(crate) fn share(&self, callers: &Callers) -> &Arc<Share> {
+        self.share.get_or_init(|| callers.share_of(self.quota_name()))
+    }
+
+    /// Returns the [holder](types::SessionStamp::holder) that keeps the caller's sessions apart, once the cluster version has such.
+    pub(crate) fn session_holder(&self) -> Option<u32> {
+        self.session_holder.get().copied().or_else(|| {
+            let has_holders = self.access.settings.borrow().cluster_version.has(Feature::SessionHolders);
+            has_holders
+                .then(|| *self.session_holder.get_or_init(|| crc32c::crc32c(self.name().as_bytes()).max(1)))
+        })
     }
 
     pub(super) fn origin(&self) -> Origin<'_> {
@@ -180,11 +206,11 @@ impl Caller {
     pub(crate) fn permit_write(
         &self,
         method: &str,
-        has_session: bool,
+        holder: Option<u32>,
         command: convert::Result<Command>,
     ) -> Result<Command, String> {
         let mut command = command.map_err(|error| error.to_string())?;
-        self.check_write(method, has_session, &mut command)?;
+        self.check_write(method, holder, &mut command)?;
         if let (Command::DeleteRange { range }, _) | (_, Some(TxnCommand::DeleteRange(range))) =
             (&command, command.txn())
         {
@@ -198,16 +224,19 @@ impl Caller {
         self.access.audit.record_client_change(&self.origin(), method, target, "requested");
     }
 
-    /// Checks that the caller may use all keys of a command, whose open ranges it cuts to those keys.
+    /// Checks that the caller may use all keys of a command, whose open ranges it cuts to those keys. `holder` is that
+    /// of the command's session, if it has one.
     pub(crate) fn check_write(
         &self,
         method: &str,
-        has_session: bool,
+        holder: Option<u32>,
         command: &mut Command,
     ) -> Result<(), String> {
         // With the id of another client's session, it could read that client's answers or suppress its writes.
-        if has_session && self.is_limited() {
-            let text = "a client that is limited to prefixes has no sessions: connect again".to_owned();
+        if holder
+            .is_some_and(|it| if it == 0 { self.is_limited() } else { Some(it) != self.session_holder() })
+        {
+            let text = "this client may not use that session: connect again".to_owned();
             return Err(self.refuse(method, "prefix", text));
         }
         let is_cleanup = command.txn().is_some_and(|command| command.size_effect() != SizeEffect::Writes);

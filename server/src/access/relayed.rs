@@ -129,7 +129,13 @@ pub(crate) fn settings_target(change: &wire::ChangeSettings) -> String {
         change.begun_restore.as_ref().map(|open| format!("the restore of backup {} begins", open.backup_id)),
         change.leader_zones.as_ref().map(|zones| format!("leader_zones = {}", zones.names.join(","))),
         change.new_keyspace.as_ref().map(|new| format!("keyspace {} = {}", new.name, new.id)),
+        change.log_filter.as_ref().map(|filter| format!("log_filter = {filter}")),
         grant,
+        change.quota.as_ref().map(|quota| {
+            let limits = [("rate", quota.requests_per_second), ("bandwidth", quota.bytes_per_second)];
+            let limits = limits.into_iter().filter_map(|(name, limit)| Some(format!(" {name} {}", limit?)));
+            format!("quota of {} ={}", quota.name, String::from_iter(limits))
+        }),
     ];
     parts.into_iter().flatten().collect::<Vec<_>>().join(", ")
 }

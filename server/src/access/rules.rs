@@ -51,7 +51,7 @@ const RULES: &[(&str, &[&str], Rule)] = &[
     ("/keyspacepb.Keyspace/", &["LoadKeyspace", "GetAllKeyspaces"], USE),
     ("/meta_storagepb.MetaStorage/", &["Get"], USE),
     ("/sheaf.raft.v1.StoreTransport/", &["Hello", "Lane"], Rule::For(&[Store])),
-    (ADMIN, &["ClusterStatus", "ListStores", "ListRegions", "ListOperations"], LOOK),
+    (ADMIN, &["ClusterStatus", "ListStores", "ListRegions", "ListOperations", "WaitOperation"], LOOK),
     (ADMIN, &["TransferLeader", "AddPeer", "PromoteLearner", "RemovePeer", "MovePeers"], OPERATE),
     (ADMIN, &["SplitRegion", "MergeRegions", "PinRegions", "CompactRegion", "CancelOperation"], OPERATE),
     (ADMIN, &["Drain", "Resign", "ForgetStore", "SetBalancing", "ChangeSettings", "Rehearse"], OPERATE),

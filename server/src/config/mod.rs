@@ -6,7 +6,7 @@ mod capacity;
 mod file;
 mod keys;
 mod sources;
-mod value;
+pub(crate) mod value;
 
 use std::{
     collections::BTreeMap,

@@ -75,6 +75,7 @@ pub(crate) fn log_filter(text: &str) -> Result<String, String> {
             return Err(format!("{level:?} is not a level; there are {}", LEVELS.join(", ")));
         }
     }
+    telemetry::LogFilter::check(text).map_err(|error| error.to_string())?;
     Ok(text.to_owned())
 }
 

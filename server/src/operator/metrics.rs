@@ -11,6 +11,7 @@ use super::{
     route_of,
 };
 use crate::{
+    callers::Counts,
     machine,
     state::{Phase, Running, State, VERSION},
     stats::requests,
@@ -19,6 +20,18 @@ use crate::{
 pub(crate) fn metrics_text(state: &State) -> String {
     let methods = requests::latencies(true).chain(requests::latencies(false));
     let mut latencies = vec![(names::SERVER_REQUEST_SECONDS, methods.collect())];
+    let callers = state.callers.counts();
+    let by_caller =
+        |of: fn(&Counts) -> u64| Vec::from_iter(callers.iter().map(|(name, it)| (&**name, of(it))));
+    let counters = [
+        (names::CLIENT_WRITTEN_BYTES, by_caller(|it| it.written_bytes)),
+        (names::CLIENT_READ_BYTES, by_caller(|it| it.read_bytes)),
+        (names::CLIENT_REFUSED, by_caller(|it| it.refusal_count)),
+    ];
+    latencies.push((
+        names::CLIENT_REQUEST_SECONDS,
+        callers.iter().map(|(name, it)| (&**name, it.latency)).collect(),
+    ));
     if let Some(running) = state.running() {
         let regions = running.store.regions();
         gauge!(names::STORE_REGIONS).set(regions.len() as f64);
@@ -51,7 +64,7 @@ pub(crate) fn metrics_text(state: &State) -> String {
         gauge!(names::PROCESS_RESIDENT_BYTES).set(resident_bytes);
         seconds.push((names::PROCESS_CPU_SECONDS, cpu_seconds));
     }
-    state.exporter.render(&seconds, &latencies)
+    state.exporter.render(&seconds, &counters, &latencies)
 }
 
 fn set_by_settings(settings: &ClusterSettings, now: WallTime) {

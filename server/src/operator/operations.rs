@@ -45,9 +45,9 @@ pub(crate) async fn list_operations<E>(
 }
 
 impl OperationFilter {
-    fn passes(self, id: u64, region_id: Option<RegionId>, is_running: bool) -> bool {
+    pub(crate) fn passes(self, id: u64, region_id: Option<RegionId>, is_running: bool) -> bool {
         self.operation_id.is_none_or(|wanted| wanted == id)
             && (self.region_id.is_none() || self.region_id == region_id)
-            && (self.has_ended || is_running)
+            && (self.has_ended || is_running || self.operation_id.is_some())
     }
 }

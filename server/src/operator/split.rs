@@ -39,12 +39,16 @@ pub(crate) async fn split(
         let running = state.running()?;
         state.operations.lock().note_split(split.clone());
         let parent_id = request.region_id;
-        let mut result = running.call(request).await;
+        // A split needs no placement leader, so the region is at fault, or the reason says what else.
+        let mut result = running.call(request).await.map_err(|error| match error {
+            Error::Unavailable { reason } => Error::Unready { region_id: parent_id, reason },
+            other => other,
+        });
         match &result {
             Ok(_) => split.end(Some(OperationState::Done), ""),
             // The region may have been split.
-            Err(error @ (Error::NotLeader { .. } | Error::Unavailable { .. })) => {
-                split.end(None, &format!("no leader: {error}"));
+            Err(error @ (Error::NotLeader { .. } | Error::Unavailable { .. } | Error::Unready { .. })) => {
+                split.end(None, &error.to_string());
             }
             // This text may quote a key, and operations go into bug reports.
             Err(Error::Invalid(_)) => {
@@ -83,7 +87,10 @@ async fn pin_later(
         sleep(CALL_DEADLINE).await;
         if !matches!(
             pin_split(&running, parent_id, &parts, time, &author).await,
-            Err(Error::Unavailable { .. } | Error::NotLeader { .. } | Error::Busy { .. })
+            Err(Error::Unavailable { .. }
+                | Error::Unready { .. }
+                | Error::NotLeader { .. }
+                | Error::Busy { .. })
         ) {
             return;
         }

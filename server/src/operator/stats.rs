@@ -1,6 +1,10 @@
 //! The stats of this store: load, latency and waits, for the last seconds and for the last hour (decision 0036).
 
-use std::{collections::BTreeMap, ops::Add, time::Instant};
+use std::{
+    collections::BTreeMap,
+    ops::Add,
+    time::{Duration, Instant},
+};
 
 use proto::admin::{DiskUse, Period, RegionEstimate, RegionLoad, StoreCertificate, Vitals, VitalsRequest};
 use store::{Reason, Stages};
@@ -84,6 +88,10 @@ pub(crate) fn vitals(state: &State, running: &Running, request: VitalsRequest) -
     let (oldest_lock_ts, oldest_lock_age) = state.oldest_lock.lock().unwrap_or_default();
     let clock_leads = leads_of(running.store.clock_leads());
     let connections = Some(state.connections.report());
+    let (caller_loads, omitted_caller_count) = state.callers.loads();
+    let slow_span = Some(Duration::from_millis(request.slow_span_millis)).filter(|span| !span.is_zero());
+    let (slow_requests, omitted_slow_count) =
+        slow_span.map(|span| state.callers.slowest(span)).unwrap_or_default();
     let sampler = state.sampler.lock();
     Vitals {
         store_id: running.ident.store_id.0,
@@ -104,6 +112,10 @@ pub(crate) fn vitals(state: &State, running: &Running, request: VitalsRequest) -
             .collect(),
         certificate,
         connections,
+        caller_loads,
+        omitted_caller_count,
+        slow_requests,
+        omitted_slow_count,
         journals: journal_use(&running.store),
         applied_index: running.store.region(RegionId(request.region_id)).map(|region| region.applied.index.0),
         metrics,

@@ -128,3 +128,6 @@ pub(crate) const JOURNAL_CALL_BYTES_MAX: usize = 128 << 10;
 
 /// The time for which a watch waits until this store hears of a new feed. Placement sends the settings each second.
 pub(crate) const FEED_WAIT: Duration = Duration::from_secs(3);
+
+/// The most bytes of the setting `log_filter`, which placement sends to every store each second.
+pub(crate) const LOG_FILTER_BYTES_MAX: usize = 1_024;

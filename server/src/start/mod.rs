@@ -10,6 +10,7 @@ mod migrate;
 mod open;
 mod open_files;
 mod salvage;
+mod settings;
 mod stop;
 
 use std::{
@@ -48,8 +49,9 @@ const UPKEEP_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Runs a store until a signal stops it. With `ends_with_parent` it also stops when its standard input ends.
 pub(crate) fn start(settings: Settings, commit: &'static str, ends_with_parent: bool) -> Result<()> {
-    let journal = telemetry::start_logging(settings.log_format, &settings.log_filter, || Log)
-        .map_err(|error| Failure::new(Code::Usage, "start logging").because(&error))?;
+    let (journal, log_filter) =
+        telemetry::start_logging(settings.log_format, &settings.log_filter, || Log)
+            .map_err(|error| Failure::new(Code::Usage, "start logging").because(&error))?;
     for (variable, nearest) in misspelt_variables() {
         tracing::warn!(variable, nearest, "ignoring an environment variable that is not a setting");
     }
@@ -64,6 +66,7 @@ pub(crate) fn start(settings: Settings, commit: &'static str, ends_with_parent: 
         settings,
         commit,
         (exporter, journal),
+        log_filter,
         handshakes.handle().clone(),
         ends_with_parent,
     ));
@@ -108,6 +111,7 @@ async fn run(
     settings: Settings,
     commit: &'static str,
     telemetry: (Exporter, Journal),
+    log_filter: telemetry::LogFilter,
     handshakes: Handle,
     ends_with_parent: bool,
 ) -> Result<()> {
@@ -131,6 +135,7 @@ async fn run(
     }
     history::load(&state.history, &state.data_dir);
     tokio::spawn(upkeep(Arc::clone(&state)));
+    tokio::spawn(settings::follow(Arc::clone(&state), log_filter));
     tracing::info!(address = %state.address, data_dir = %path.display(), "listening");
 
     let (engines, files) = open::engines(&state).await?;
@@ -244,6 +249,7 @@ async fn upkeep(state: Arc<State>) {
     loop {
         tokio::time::sleep(UPKEEP_INTERVAL).await;
         state.exporter.run_upkeep();
+        state.callers.sample();
         if let Some(running) = state.running() {
             operator::sample(&state, running);
         }

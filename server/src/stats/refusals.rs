@@ -34,7 +34,7 @@ pub(crate) fn overload_count() -> u64 {
     OVERLOAD_COUNT.load(Ordering::Relaxed)
 }
 
-fn label_of(error: &Error) -> &'static str {
+pub(crate) fn label_of(error: &Error) -> &'static str {
     match error {
         Error::StoreNotMatch { .. } => "store_not_match",
         Error::RegionNotFound(_) => "region_not_found",
@@ -59,7 +59,7 @@ fn label_of(error: &Error) -> &'static str {
 }
 
 /// Returns whether an error is a sign of overload. docs/reference/health.md says how operators learn of each other one.
-fn is_overload(error: &Error) -> bool {
+pub(crate) fn is_overload(error: &Error) -> bool {
     match error {
         Error::Busy { .. } => true,
         // The client asks another peer, or with a newer route.

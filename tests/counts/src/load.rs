@@ -110,7 +110,8 @@ impl Client<'_> {
     fn put(&mut self, numbers: Range<u64>) -> Result<()> {
         let (client_id, low_water_mark) = (self.client_id, numbers.start + 1);
         for number in numbers {
-            let stamp = SessionStamp { client_id, sequence: number + 1, low_water_mark, is_part: false };
+            let stamp =
+                SessionStamp { client_id, sequence: number + 1, low_water_mark, is_part: false, holder: 0 };
             self.add(number, Some(stamp), |context, key| {
                 Cmd::RawPut(RawPutRequest { context, key, value: value_of(number), ..Default::default() })
             })?;

@@ -7,6 +7,7 @@ use client::KeyRange;
 use proto::{
     admin::{ClusterStatusRequest, admin_client::AdminClient},
     kvrpcpb::{self, RawPutRequest},
+    pdpb::{GetMembersRequest, pd_client::PdClient},
     tikvpb::tikv_client::TikvClient,
 };
 use tests::{Verb, eventually, streamed};
@@ -55,7 +56,9 @@ fn allowed(path: &str) -> &'static [&'static str] {
             &["store-1", "client", "operator"]
         }
         _ if has(&["/pd/api/"]) => &["client", "operator", "reader"],
-        _ if has(&["ClusterStatus", "/List", "GetVitals", "GetHistory"]) || PAGES.contains(&path) => {
+        _ if has(&["ClusterStatus", "/List", "GetVitals", "GetHistory", "WaitOperation"])
+            || PAGES.contains(&path) =>
+        {
             &["store-1", "operator", "reader"]
         }
         _ if has(&["RecordDeletion"]) => &["client", "operator"],
@@ -136,22 +139,35 @@ async fn tls_without_a_certificate_reaches_only_the_health_checks() -> Result<()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_limited_client_cannot_use_a_session() -> Result<()> {
+async fn a_limited_client_writes_exactly_once_in_sessions_of_its_own() -> Result<()> {
     let cluster = start(1).await?;
     cluster.cert("client shop --prefix shop/")?;
     let epoch = cluster.first_region().await?.region.context("a region")?.region_epoch;
-    for (name, sheaf_client_id, is_refused) in [("shop", 7, true), ("shop", 0, false), ("client", 7, false)] {
+    let members =
+        PdClient::new(channel(&cluster, "shop", 0)?).get_members(GetMembersRequest::default()).await?;
+    let own: u32 = members.metadata().get(proto::SESSION_HOLDER).context("a holder")?.to_str()?.parse()?;
+    let sheaf_client_id = u64::try_from(std::time::UNIX_EPOCH.elapsed()?.as_millis())? << 18;
+    // All use the same id and number. Each has a value of its own, and the one that the key has afterwards.
+    for (name, sheaf_holder, value, is_refused, stored) in [
+        ("client", 0, "1", false, "1"),
+        ("shop", 0, "2", true, "1"),
+        ("shop", own + 1, "3", true, "1"),
+        ("shop", own, "4", false, "4"),
+        ("shop", own, "5", false, "4"),
+        ("client", 0, "6", false, "4"),
+    ] {
         let context = Some(kvrpcpb::Context {
             region_id: 2,
             region_epoch: epoch,
             sheaf_client_id,
             sheaf_sequence: 1,
+            sheaf_holder,
             ..Default::default()
         });
-        let put = RawPutRequest { context, key: "shop/a".into(), value: "1".into(), ..Default::default() };
+        let put = RawPutRequest { context, key: "shop/a".into(), value: value.into(), ..Default::default() };
         let answer = TikvClient::new(channel(&cluster, name, 0)?).raw_put(put).await?.into_inner();
-        assert_eq!(answer.error.contains("has no sessions"), is_refused, "{name}: {answer:?}");
-        assert_eq!(cluster.client().await?.get("shop/a").await?.is_none(), is_refused, "{name}: {answer:?}");
+        assert_eq!(answer.error.contains("may not use that session"), is_refused, "{value}: {answer:?}");
+        assert_eq!(cluster.client().await?.get("shop/a").await?, Some(stored.into()), "{value}: {answer:?}");
     }
     Ok(())
 }

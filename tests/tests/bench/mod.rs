@@ -1,5 +1,6 @@
 //! `sheaf bench` against real stores: its verdicts, faults, checks, workloads and sweeps.
 
+mod bottlenecks;
 mod faults;
 mod leases;
 mod majority;

@@ -25,14 +25,18 @@ async fn a_sweep_varies_its_setting_and_ends_at_the_limit() -> Result<()> {
     };
     let sizes = sweep("--over value-size --values 1KiB,10 --ops 50 --runs 2", 0).await?;
     assert_eq!(of_points(&sizes, "/runs/1/ops/put/bytes")?, [50 * (22 + 10), 50 * (22 + 1_024)]);
-    let loops = sweep("--over concurrency --values 1,8 --ops 50 --p99 1h", 0).await?;
+    let loops = sweep("--over concurrency --values 1,8 --ops 1000 --p99 1h", 0).await?;
     assert_eq!(of_points(&loops, "/runs/0/meta/loop_kind")?, ["closed, 1 at a time", "closed, 8 at a time"]);
     assert!(loops["best_value"].is_number());
-    let never = sweep("--p99 1us --rate 4 --ops 1", 1).await?;
-    assert!(of_points(&never, "/value")? == [1, 2, 4] && never["best_value"].is_null());
+    let never = sweep("--p99 1h --rate 4 --ops 1", 1).await?;
+    assert!(
+        of_points(&never, "/value")?.iter().all(|rate| rate.as_u64() >= Some(4))
+            && never["best_value"].is_null()
+    );
     // No cluster reaches the second rate.
-    let rates = sweep("--values 2,1G --ops 4 --p99 1h", 0).await?;
-    assert_eq!(of_points(&rates, "/is_kept")?[1], false);
+    let rates = sweep("--values 100,1G --ops 1000 --p99 1h", 0).await?;
+    assert_eq!(of_points(&rates, "/is_kept")?, [true, false]);
+    assert!(rates["next_limit"].to_string().contains("the longest stage of a write"), "{rates}");
     Ok(())
 }
 

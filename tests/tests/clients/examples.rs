@@ -1,4 +1,4 @@
-//! The programs of clients.md and watch.md in the manual, which scripts/examples.sh has taken from those pages.
+//! The programs of clients.md, watch.md and tour.md in the manual, which scripts/examples.sh has taken from those pages.
 
 use std::{convert::Infallible, process::Stdio, time::Duration};
 
@@ -62,6 +62,48 @@ async fn go() -> Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn python() -> Result<()> {
     run(&["python/bin/python", "example.py"], Some("fruit/apple is red")).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn python_splits_moves_waits_and_handles_refusals() -> Result<()> {
+    let cluster = Cluster::start(Options { stores: 4, ..Options::default() }).await?;
+    cluster.settle(3).await?;
+    let old = Vec::from_iter(cluster.region(2).await?.0.peers.iter().map(|peer| peer.store_id));
+    let spare_id = (1..=4).find(|id| !old.contains(id)).context("a spare store")?;
+    let spare = cluster.find_store(spare_id).await?;
+    let start = |store_ids: &[u64]| {
+        let words = [cluster.addresses()[(spare + 1) % 4].clone(), "m".to_owned()];
+        let words = Vec::from_iter(words.into_iter().chain(store_ids.iter().map(u64::to_string)));
+        anyhow::Ok(
+            program(&["python/bin/python", "move.py"], &words)?
+                .stdout(Stdio::piped())
+                .stderr(Stdio::piped())
+                .spawn()?,
+        )
+    };
+    // Another move of the region runs until its store goes on.
+    cluster.signal(spare, Signal::STOP)?;
+    let running = cluster.move_peers(2, &[old[0], old[1], spare_id]).await?;
+    eventually("the new replica", TIMEOUT, async || {
+        ensure!(cluster.region(2).await?.0.peers.len() == 4);
+        Ok(())
+    })
+    .await?;
+    let mut mover = start(&old)?;
+    let mut lines = BufReader::new(mover.stdout.take().context("its output")?).lines();
+    assert_eq!(timeout(TIMEOUT, lines.next_line()).await??, Some(format!("waiting for operation {running}")));
+    cluster.signal(spare, Signal::CONT)?;
+    let ended = timeout(TIMEOUT, mover.wait_with_output()).await??;
+    ensure!(ended.status.success(), "{ended:?}");
+    let right = cluster.regions().await?.remove(1).region.context("a region")?;
+    ensure!(
+        right.peers.len() == 3 && right.peers.iter().all(|peer| old.contains(&peer.store_id)),
+        "{right:?}"
+    );
+
+    let refused = timeout(TIMEOUT, start(&[1, 2, 99])?.wait_with_output()).await??;
+    ensure!(String::from_utf8_lossy(&refused.stderr).starts_with("refused, STORE_NOT_FOUND"), "{refused:?}");
+    Ok(())
 }
 
 /// Returns the address of a server that ends every call with `INTERNAL`, as a proxy does whose store has died.

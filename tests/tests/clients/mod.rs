@@ -4,6 +4,7 @@
 mod examples;
 mod juicefs;
 mod keyspaces;
+mod neighbours;
 mod pd;
 mod prometheus;
 mod report;

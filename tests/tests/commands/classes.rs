@@ -24,7 +24,7 @@ pub(crate) enum Class {
 
 /// Nouns with their verbs. The empty noun has the commands of one word.
 const TABLE: &[(Class, &str, &[&str])] = &[
-    (Class::Reads, "", &["status", "check", "top", "history", "events", "explain", "version"]),
+    (Class::Reads, "", &["status", "check", "top", "slow", "history", "events", "explain", "version"]),
     (Class::Reads, "store", &["list", "show", "ok-to-stop"]),
     (Class::Reads, "upgrade", &["status"]),
     (Class::Reads, "region", &["list", "top", "map", "heat", "show", "find", "verify", "pins"]),

@@ -79,7 +79,7 @@ async fn the_map_shows_dead_stores_and_bad_questions_are_refused() -> Result<()>
     let refused = AdminClient::new(channel.clone()).cluster_status(request).await.err();
     assert_eq!(refused.map(|status| status.code()), Some(Code::InvalidArgument));
     for (span_millis, start_keys) in
-        [(u64::MAX, vec![]), (0, vec!["b".into(), "a".into()]), (0, vec!["a".into(); 1_025])]
+        [(u64::MAX, vec![]), (0, vec!["b".into(), "a".into()]), (0, vec!["a".into(); 1_027])]
     {
         let request = HistoryRequest { span_millis, start_keys, is_local: false };
         let refused = InspectClient::new(channel.clone()).get_history(request).await.err();

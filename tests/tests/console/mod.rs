@@ -4,6 +4,7 @@
 pub(crate) mod browser;
 mod map;
 mod pages;
+mod reading;
 
 use std::{env, path::Path, time::Duration};
 

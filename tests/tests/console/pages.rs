@@ -41,6 +41,13 @@ async fn each_page_has_an_address_names_its_commands_and_needs_no_majority() -> 
     cluster.transfer_leader(2, 0).await?;
     cluster.sheaf(&format!("backup create {}/vault", cluster.folder().display()), 0).await?;
     cluster.sheaf("region verify 2", 0).await?;
+    cluster.sheaf("feed create orders --prefix o/ --yes", 0).await?;
+    cluster.sheaf("role grant 127.0.0.1 --rate 900 --yes", 0).await?;
+    let load = format!(
+        "bench get --keys 1 --rate 5 --duration 1h --quiet --allow-debug --errors-max 1 --addr {}",
+        cluster.addresses()[0]
+    );
+    let _load = tests::Verb::command()?.args(load.split(' ')).spawn()?;
     let (own, operation) =
         (cluster.store_id(0).await?, cluster.operations().await?.last().context("a transfer")?.id);
     let backup =
@@ -58,6 +65,10 @@ async fn each_page_has_an_address_names_its_commands_and_needs_no_majority() -> 
         ("pins", "#/pins".to_owned(), "#pins", "leader"),
         ("backups", "#/maintenance".to_owned(), "#backups", &backup),
         ("upgrade", "#/maintenance".to_owned(), "#upgrade", &version),
+        ("feeds", "#/maintenance".to_owned(), "#feeds", "orders"),
+        ("clients", "#/clients".to_owned(), "#clients", "900 requests/s"),
+        ("slow", "#/clients".to_owned(), "#slow", "raw_get"),
+        ("authors", "#/operations".to_owned(), "#operations", "placement"),
     ];
     let mut browser = Browser::open(&format!("http://{}/{}", cluster.addresses()[0], pages[1].1)).await?;
     browser.shows("h2", &format!("Store {own}")).await?;
@@ -72,7 +83,8 @@ async fn each_page_has_an_address_names_its_commands_and_needs_no_majority() -> 
 
     for (hash, words) in [
         ("#/store/99", "there is no store 99"),
-        ("#/region/x", "invalid digit"),
+        ("#/region/0", "there is no region 0"),
+        ("#/region/x", "There is no such page"),
         ("#/key?key=%5Cn", "a backslash is neither"),
         ("#/nowhere", "There is no such page"),
     ] {

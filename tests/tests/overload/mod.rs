@@ -2,6 +2,7 @@
 
 mod answers;
 mod audit;
+mod callers;
 mod connections;
 mod flood;
 mod pages;

@@ -91,6 +91,7 @@ async fn reflection_lists_the_services_and_describes_their_messages() -> Result<
     let questions = [
         MessageRequest::ListServices(String::new()),
         MessageRequest::FileContainingSymbol("kvrpcpb.RawGetRequest".to_owned()),
+        MessageRequest::FileContainingSymbol("sheaf.admin.v1.Admin".to_owned()),
     ];
     let requests =
         questions.map(|it| ServerReflectionRequest { host: String::new(), message_request: Some(it) });
@@ -101,6 +102,11 @@ async fn reflection_lists_the_services_and_describes_their_messages() -> Result<
     assert!(list.service.iter().any(|service| service.name == "tikvpb.Tikv"), "{list:?}");
     let MessageResponse::FileDescriptorResponse(files) = next().await? else { panic!("no file") };
     assert!(String::from_utf8_lossy(&files.file_descriptor_proto[0]).contains("RawGetRequest"));
+    let MessageResponse::FileDescriptorResponse(files) = next().await? else { panic!("no file") };
+    assert!(
+        String::from_utf8_lossy(&files.file_descriptor_proto[0])
+            .contains("Returns an operation once it has ended")
+    );
     Ok(())
 }
 

@@ -2,6 +2,7 @@
 
 mod api;
 mod metrics;
+mod operations;
 mod rows;
 mod scans;
 mod scatter;

@@ -88,7 +88,7 @@ impl Session {
         let Session { client_id, low_water_mark, .. } = *self;
         let sequence = low_water_mark + self.has_ended.len() as u64;
         self.has_ended.push_back(false);
-        SessionStamp { client_id, sequence, low_water_mark, is_part: false }
+        SessionStamp { client_id, sequence, low_water_mark, is_part: false, holder: 0 }
     }
 
     fn end(&mut self, sequence: u64) {
@@ -107,7 +107,7 @@ mod tests {
     use super::*;
 
     fn stamp(client_id: u64, sequence: u64, low_water_mark: u64) -> Option<SessionStamp> {
-        Some(SessionStamp { client_id, sequence, low_water_mark, is_part: false })
+        Some(SessionStamp { client_id, sequence, low_water_mark, is_part: false, holder: 0 })
     }
 
     #[test]

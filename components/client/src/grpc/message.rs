@@ -53,8 +53,10 @@ pub(super) fn encode(
     driver: &super::Driver,
 ) -> Result<Outgoing, CallError> {
     let (owner, is_load) = (driver.owner, driver.is_loading && call.work.may_be_load());
+    let holder = driver.placement.session_holder.unwrap_or_default();
+    let session = call.stamp.map(|stamp| types::SessionStamp { holder, ..stamp });
     let mut context =
-        RequestContext { owner, is_load, ..context(&call, attempt, driver.cluster_id(), timeout) };
+        RequestContext { owner, is_load, session, ..context(&call, attempt, driver.cluster_id(), timeout) };
     if has_keyspaces {
         context.api_version = ApiVersion::V2;
         decode_keys(&mut call.work);
@@ -180,7 +182,7 @@ fn context(
         token: attempt.map(|_| demands.token.unwrap_or_default()),
         staleness_max: demands.staleness_max,
         is_stale_read: false,
-        session: call.stamp,
+        session: None,
         owner: 0,
         is_load: false,
         timeout: Some(timeout),

@@ -142,7 +142,7 @@ impl Driver {
     pub(crate) async fn connect(addresses: &[String], mut options: Options) -> Result<Driver> {
         let joined = Placement::join(addresses, options.credentials.clone()).await;
         let placement = joined.map_err(|reason| Error::TimedOutBeforeSending(Cause::Placement(reason)))?;
-        options.retry.has_sessions &= placement.allows_sessions;
+        options.retry.has_sessions &= placement.session_holder.is_some();
         let clock = Clock(Instant::now());
         Ok(Driver {
             options,

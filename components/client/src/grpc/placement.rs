@@ -59,8 +59,8 @@ pub struct Split {
 /// The stores that answer for placement.
 pub(super) struct Placement {
     credentials: Credentials,
-    /// False for a client that is limited to some keys.
-    pub(super) allows_sessions: bool,
+    /// The holder of the client's sessions. `None`: it may have none.
+    pub(super) session_holder: Option<u32>,
     pub(super) key_mode: KeyMode,
     cluster_id: ClusterId,
     /// The given addresses.
@@ -79,7 +79,7 @@ impl Placement {
     pub(super) async fn join(seeds: &[String], credentials: Credentials) -> Result<Arc<Placement>, String> {
         let mut placement = Placement {
             credentials,
-            allows_sessions: true,
+            session_holder: None,
             key_mode: KeyMode::Raw,
             cluster_id: ClusterId(0),
             seeds: seeds.to_vec(),
@@ -91,7 +91,9 @@ impl Placement {
         let (at, answer) = Box::pin(placement.greet_seeds()).await?;
         let (metadata, members, _) = answer.into_parts();
         placement.current = AtomicUsize::new(at);
-        placement.allows_sessions = !metadata.contains_key(proto::NO_SESSIONS);
+        let holder = metadata.get(proto::SESSION_HOLDER).and_then(|it| it.to_str().ok()?.parse().ok());
+        placement.session_holder =
+            holder.or_else(|| (!metadata.contains_key(proto::NO_SESSIONS)).then_some(0));
         placement.key_mode = metadata
             .get(proto::KEY_MODE)
             .and_then(|name| KeyMode::named(name.as_bytes()))

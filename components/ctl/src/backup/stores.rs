@@ -465,11 +465,13 @@ impl Target for Cluster {
 
 fn origin_of(row: &SettingsRow) -> Origin {
     let settings = ClusterSettings::try_from(row.clone()).unwrap_or_default();
+    let quotas =
+        settings.quotas.iter().map(|it| (format!("quota of {}", it.name), crate::role::described_quota(it)));
     Origin {
         cluster_id: row.cluster_id.to_string(),
         keys: keys_of(row),
         keyspaces: super::keyspaces::names(&settings),
-        settings: setting::values(row),
+        settings: setting::values(row).into_iter().chain(quotas).collect(),
         roles: super::roles::in_words(&settings.grants),
         undated: (settings.revision, settings.undated),
     }

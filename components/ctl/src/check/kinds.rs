@@ -44,6 +44,7 @@ pub(super) const RESTORE_OPEN: Kind = ("restore-open", Topic::Backup, Wrong);
 pub(super) const SAFE_POINT: Kind = ("safe-point", Topic::Transactions, Soon);
 pub(super) const CONTENTION: Kind = ("contention", Topic::Transactions, Slow);
 pub(super) const HOT_SPOT: Kind = ("hot-spot", Topic::Speed, Slow);
+pub(super) const NOISY_CLIENT: Kind = ("noisy-client", Topic::Speed, Slow);
 pub(super) const SLOW_DISK: Kind = ("slow-disk", Topic::Speed, Slow);
 pub(super) const SLOW_LINK: Kind = ("slow-link", Topic::Speed, Slow);
 pub(super) const PROCESSOR: Kind = ("processor", Topic::Speed, Slow);

@@ -101,6 +101,15 @@ pub fn finding_kinds(address: &str, credentials: &Credentials) -> Result<Vec<(&'
     })
 }
 
+impl Context {
+    /// Returns the code and the text of each finding that limits the throughput of the last seconds.
+    pub async fn bottlenecks(&self) -> Result<Vec<(&'static str, String)>> {
+        let found = findings(&self.status_with(Some(VitalsRequest::default())).await?).into_iter();
+        let limits = found.filter(|it| it.severity == Severity::Slow || it.code == kinds::OVERLOADED.0);
+        Ok(limits.map(|finding| (finding.code, finding.what)).collect())
+    }
+}
+
 fn answer(status: &ClusterStatusResponse, topics: &[Topic]) -> Answer {
     let mut found = findings(status);
     found.retain(|finding| topics.is_empty() || topics.contains(&finding.topic));
@@ -157,6 +166,7 @@ pub(crate) fn findings(status: &ClusterStatusResponse) -> Vec<Finding> {
     found.extend(history::finding(status));
     found.extend(transactions::findings(status));
     found.extend(clocks::leads(&status.vitals));
+    found.extend(speed::noisy_clients(&status.vitals));
     let hot_spots: Vec<_> = speed::hot_spots(status).collect();
     found.extend(
         speed::limits(&status.vitals, status.region_count)
@@ -208,6 +218,11 @@ fn of_zones(status: &ClusterStatusResponse, verdict: Verdict) -> impl Iterator<I
         .or_else(|| machine.map(finding("machines", "give the cluster stores on three machines")))
         .into_iter()
         .chain(zones::odd_labels(status).into_iter().map(finding("labels", "restart with other --labels")))
+        .chain(
+            zones::unknown_leader_zones(status)
+                .map(|what| (what, Vec::new()))
+                .map(finding("leader-zones", "sheaf setting set leader_zones ZONE")),
+        )
 }
 
 fn of_scrub(status: &ClusterStatusResponse) -> Option<Finding> {

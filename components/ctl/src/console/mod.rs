@@ -8,9 +8,9 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::{
-    Code, Context, Failure, Result,
+    Code, Context, Failure, Result, clients,
     escape::escape_strings,
-    events,
+    events, feed,
     history::{History, Kind, Since},
     key_format::KeyFormat,
     keyspace_args::KeyspaceArgs,
@@ -21,11 +21,12 @@ use crate::{
         map::{self, Axis},
         pins, show,
     },
-    status, store, units, upgrade,
+    slow, status, store, units, upgrade,
 };
 
 const AXIS: Axis = Axis { width: 200, key_format: KeyFormat::Text };
 
+/// The most warnings of a list, and the most other events.
 const EVENTS_MAX: usize = 200;
 
 /// A kind of answer.
@@ -45,6 +46,9 @@ pub enum View {
     Operations,
     Operation,
     Pins,
+    Clients,
+    Slow,
+    Feeds,
     Upgrade,
 }
 
@@ -83,10 +87,11 @@ impl Question {
         let (answer, command) = match self.view {
             View::Overview => return overview::overview(context).await,
             View::Cluster => return self.cluster(context).await,
-            View::Heat => (
-                heat::answer(context, since, self.by, AXIS).await?,
-                format!("region heat {since_flag} --by {} --width {}", self.by.word(), AXIS.width),
-            ),
+            View::Heat => {
+                let (range, flags) = self.zoom()?;
+                let command = format!("region heat {since_flag} --by {} {flags}", self.by.word());
+                (heat::answer(context, range, since, self.by, AXIS).await?, command)
+            }
             View::History => {
                 let (history, events) = tokio::join!(
                     History::fetch(context, since, Vec::new(), self.store),
@@ -97,9 +102,13 @@ impl Question {
                 (history.answer().with("charts", charts), format!("history {since_flag}{filters}"))
             }
             View::Events => {
-                let events: Vec<_> =
-                    self.events(context, since).await?.into_iter().rev().take(EVENTS_MAX).collect();
-                let answer = Answer::new("sheaf.events/v1", json!({ "events": events }), "");
+                let (events, omitted_count) = newest(self.events(context, since).await?);
+                let gap = format!(
+                    "{} left out: the command lists all.",
+                    units::counted(omitted_count, "earlier event")
+                );
+                let answer = Answer::new("sheaf.events/v1", json!({ "events": events }), "")
+                    .lacking((omitted_count > 0).then_some(gap));
                 (answer, format!("events {since_flag}{filters}"))
             }
             View::Store => (store::show(context, store_id).await?, format!("store show {store_id}")),
@@ -118,22 +127,37 @@ impl Question {
                 (op::show(context, self.operation).await?, format!("op show {}", self.operation))
             }
             View::Pins => (pins::list(context, KeyFormat::Text).await?, "region pins".to_owned()),
+            View::Clients => (clients::answer(context).await?, "top --by client --once".to_owned()),
+            View::Slow => {
+                let span = since.span.min(slow::SINCE_MAX);
+                (
+                    slow::answer(context, span, None, slow::LIMIT_DEFAULT).await?,
+                    format!("slow --since {}", units::exactly(span)),
+                )
+            }
+            View::Feeds => (feed::list(context).await?, "feed list".to_owned()),
             View::Upgrade => (upgrade::status(context).await?, "upgrade status".to_owned()),
         };
         Ok(page(answer, &command))
     }
 
-    async fn cluster(&self, context: &Context) -> Result<Value> {
+    /// Returns the keys that the map and the heat map show, with their flags.
+    fn zoom(&self) -> Result<(KeyRange, String)> {
         let range = KeyRange::new(key_of(&self.from)?, key_of(&self.to)?);
         let flags = if range == KeyRange::ALL {
             String::new()
         } else {
             format!(" {}", KeyFormat::Text.flags_of(&range))
         };
+        Ok((range, format!("--width {}{flags}", AXIS.width)))
+    }
+
+    async fn cluster(&self, context: &Context) -> Result<Value> {
+        let (range, flags) = self.zoom()?;
         let found = map::fetch(context, range, AXIS).await?;
         Ok(json!({
             "status": page(status::answer(context, &found).await, "status"),
-            "map": page(map::answer(&found, AXIS), &format!("region map --width {}{flags}", AXIS.width)),
+            "map": page(map::answer(&found, AXIS), &format!("region map {flags}")),
         }))
     }
 
@@ -142,6 +166,19 @@ impl Question {
         lines.retain(|line| line.names("store", self.store) && line.names("region", self.region));
         Ok(events::folded(&lines))
     }
+}
+
+/// Returns the events for a list, the newest first, and the number of the others. Routine events push out no warning.
+fn newest(mut events: Vec<events::Line>) -> (Vec<events::Line>, u64) {
+    events.reverse();
+    let (count, mut shown_counts) = (events.len(), [0; 2]);
+    events.retain(|event| {
+        let shown_count = &mut shown_counts[usize::from(event.is_warning)];
+        *shown_count += 1;
+        *shown_count <= EVENTS_MAX
+    });
+    let omitted_count = (count - events.len()) as u64;
+    (events, omitted_count)
 }
 
 fn page(answer: Answer, command: &str) -> Value {

@@ -19,7 +19,6 @@ use crate::{
 /// The most regions of an answer. If there are more, those with problems come first.
 const REGIONS_MAX: usize = 500;
 const HOTTEST_COUNT: usize = 10;
-const EVENTS_MAX: usize = 200;
 
 pub(super) async fn overview(context: &Context) -> Result<Value> {
     let (status, found, reported) = tokio::join!(
@@ -40,13 +39,16 @@ pub(super) async fn overview(context: &Context) -> Result<Value> {
         regions.sort_by_key(|region| std::cmp::Reverse(region.problems.len()));
         regions.truncate(REGIONS_MAX);
     }
+    let (events, omitted_event_count) = super::newest(events::folded(&events::story(reported.events)));
     Ok(json!({
         "schema": "sheaf.overview/v1",
         "status": status::answer(context, &status).await.into_json(),
         "regions": regions,
         "hottest": top::busiest(&found, top::Measure::Bytes, HOTTEST_COUNT, KeyFormat::Text),
         "vitals": vitals(&status),
-        "events": events::folded(&events::story(reported.events)).iter().rev().take(EVENTS_MAX).collect::<Vec<_>>(),
+        "events": events,
+        "omitted_regions": found.len() - regions.len(),
+        "omitted_events": omitted_event_count,
     }))
 }
 

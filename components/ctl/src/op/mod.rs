@@ -95,6 +95,7 @@ pub(crate) struct Line {
     total_bytes: u64,
     /// Absent: not known.
     left_seconds: Option<u64>,
+    started: crate::Moment,
     age_seconds: u64,
     /// The stage, or the way in which it ended.
     reason: String,
@@ -309,6 +310,7 @@ impl Line {
             copied_bytes: row.copied_bytes,
             total_bytes: row.total_bytes,
             left_seconds: (row.eta_millis > 0).then_some(row.eta_millis / 1_000),
+            started: crate::Moment(row.created_at_millis),
             age_seconds: units::now_millis().saturating_sub(row.created_at_millis) / 1_000,
             reason: row.reason.clone(),
             why: Some(input::escaped(&row.why)).filter(|why| !why.is_empty()),

@@ -9,7 +9,7 @@ use super::map::{self, Axis};
 use crate::{
     Code, Context, Moment, Result,
     history::{History, Kind, Since},
-    output::{Answer, Reading},
+    output::Answer,
     table::{
         Cell,
         Column::{Left, Right},
@@ -23,6 +23,7 @@ const SHADES: [char; 6] = ['.', '-', '+', '*', '#', '@'];
 
 /// The flags of `region heat`.
 #[derive(clap::Args)]
+#[group(id = "heat")]
 pub struct Args {
     #[command(flatten)]
     since: Since,
@@ -30,9 +31,7 @@ pub struct Args {
     #[arg(long, value_enum, default_value_t)]
     by: Kind,
     #[command(flatten)]
-    axis: Axis,
-    #[command(flatten)]
-    reading: Reading,
+    map: map::Args,
 }
 
 /// The load during one step.
@@ -44,17 +43,28 @@ struct Line {
 }
 
 pub(super) async fn run(args: Args) -> Result<Code> {
-    args.reading.show(async |context| answer(context, args.since, args.by, args.axis).await).await
+    args.map.show(async |context, range, axis| answer(context, range, args.since, args.by, axis).await).await
 }
 
-pub(crate) async fn answer(context: &Context, since: Since, kind: Kind, axis: Axis) -> Result<Answer> {
-    let status = map::fetch_one(context, KeyRange::ALL, axis, None).await?;
+pub(crate) async fn answer(
+    context: &Context,
+    range: KeyRange,
+    since: Since,
+    kind: Kind,
+    axis: Axis,
+) -> Result<Answer> {
+    let status = map::fetch_one(context, range, axis, None).await?;
     let columns = map::columns(&status);
-    let start_keys = columns.iter().map(|column| column.range.clone().unwrap_or_default().start_key);
+    let ranges: Vec<_> = columns.iter().map(|column| column.range.clone().unwrap_or_default()).collect();
+    // Two more ranges take the load of the keys before and behind the columns.
+    let before = ranges.first().filter(|first| !first.start_key.is_empty()).map(|_| Default::default());
+    let behind = ranges.last().map(|last| last.end_key.clone()).filter(|key| !key.is_empty());
+    let first_at = usize::from(before.is_some());
+    let start_keys = before.into_iter().chain(ranges.into_iter().map(|range| range.start_key)).chain(behind);
     let history = History::fetch(context, since, start_keys.collect(), None).await?;
     let line = |(at, slots): (&Moment, &Vec<Slot>)| {
         let of_stores = || slots.iter().filter_map(|slot| kind.of(slot));
-        let rate = |column| of_stores().filter_map(|rate| rate.by_range.get(column)).sum::<f32>();
+        let rate = |column| of_stores().filter_map(|rate| rate.by_range.get(first_at + column)).sum::<f32>();
         Line {
             at: *at,
             rates: (0..columns.len()).map(|it| (10.0 * f64::from(rate(it))).round() / 10.0).collect(),

@@ -52,15 +52,25 @@ pub(crate) struct Axis {
 }
 
 pub(super) async fn run(args: Args) -> Result<Code> {
-    let (range, axis) = (args.range.filled(args.axis.key_format)?, args.axis);
-    let draw = async |context: &Context| {
-        let mut range = range.clone();
-        if range != KeyRange::ALL || args.keyspace.is_named() {
-            range = args.keyspace.region_range(&settings_of(&context.status().await?), range)?;
-        }
-        Ok(answer(&fetch(context, range, axis).await?, axis))
-    };
-    args.reading.show(draw).await
+    args.show(async |context, range, axis| Ok(answer(&fetch(context, range, axis).await?, axis))).await
+}
+
+impl Args {
+    /// Prints what `draw` makes of the chosen keys.
+    pub(super) async fn show(
+        &self,
+        draw: impl AsyncFn(&Context, KeyRange, Axis) -> Result<Answer>,
+    ) -> Result<Code> {
+        let range = self.range.filled(self.axis.key_format)?;
+        let draw = async |context: &Context| {
+            let mut range = range.clone();
+            if range != KeyRange::ALL || self.keyspace.is_named() {
+                range = self.keyspace.region_range(&settings_of(&context.status().await?), range)?;
+            }
+            draw(context, range, self.axis).await
+        };
+        self.reading.show(draw).await
+    }
 }
 
 /// Returns a status with the stats of all stores, and with the map of a range.

@@ -40,6 +40,8 @@ pub(crate) struct Line {
     pub(crate) end_key: String,
     size_bytes: u64,
     key_count: u64,
+    writes_per_second: u64,
+    reads_per_second: u64,
     /// Absent: not known.
     leader: Option<u64>,
     #[serde(rename = "copies")]
@@ -110,7 +112,11 @@ pub(crate) async fn show(context: &Context, found: &ListedRegion, format: KeyFor
     let end = if line.end_key.is_empty() { "the end".to_owned() } else { format!("\"{}\"", line.end_key) };
     let [size, keys] =
         [units::size(line.size_bytes), units::counted(line.key_count, "key")].map(|it| units::estimated(&it));
-    let head = format!("region {region_id}  \"{}\" to {end}  {size}  {keys}  {leader}", line.start_key);
+    let range = match region_id == types::RegionId::PLACEMENT.0 {
+        true => "placement's metadata".to_owned(),
+        false => format!("\"{}\" to {end}", line.start_key),
+    };
+    let head = format!("region {region_id}  {range}  {size}  {keys}  {leader}");
     let row = |replica: &ReplicaLine| {
         [
             Cell::new(replica.store, format!("store {}", replica.store)),
@@ -230,6 +236,8 @@ impl Line {
             end_key: format.show(&range.end_key),
             size_bytes: view.size_bytes,
             key_count: view.key_count,
+            writes_per_second: view.write_count_per_second,
+            reads_per_second: view.read_count_per_second,
             leader: found.leader(),
             replicas_counted: found.replica_count.map_or_else(|| live_voters.count(), |count| count as usize),
             replicas,

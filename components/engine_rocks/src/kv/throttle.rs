@@ -38,7 +38,7 @@ const GUESSED_DEBT: f64 = 1.0 / 32.0;
 const DELAY_MAX: Duration = Duration::from_millis(500);
 /// The delay of a batch of the advised size.
 const BATCH_SECONDS: f64 = 0.1;
-/// A write that takes this long without a delay has waited for RocksDB.
+/// A write that takes this long beside a backlog has waited for RocksDB. Without one, it has waited for a CPU.
 const STALL_MIN: Duration = Duration::from_millis(100);
 const LOOK_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -121,7 +121,8 @@ impl Throttle {
 
     /// Carries out a write when the rate allows it.
     pub(super) fn pace<T>(&self, db: &Db, size_bytes: usize, write: impl FnOnce() -> T) -> T {
-        if let Some(rate) = self.backlog(db).rate {
+        let rate = self.backlog(db).rate;
+        if let Some(rate) = rate {
             assert!(rate >= BYTES_PER_SECOND_MIN, "the throttle never stops writes");
             let (now, mut state) = (Instant::now(), self.state.lock());
             // The time between two writes counts, so that writers below the rate do not wait.
@@ -136,7 +137,7 @@ impl Throttle {
         let result = write();
         let (took, mut state) = (began.elapsed(), self.state.lock());
         state.written_bytes += size_bytes;
-        if took >= STALL_MIN {
+        if took >= STALL_MIN && rate.is_some() {
             state.stalled += took;
         }
         result
@@ -212,6 +213,15 @@ mod tests {
             rates.push(rate);
         }
         (rates, highest)
+    }
+
+    #[test]
+    fn a_long_write_without_a_backlog_is_no_stall() {
+        let (folder, options) = (tempfile::tempdir().unwrap(), Options::default());
+        let (db, throttle) =
+            (Db::open_writable(&options.kv().unwrap(), folder.path()).unwrap(), Throttle::new(&options));
+        throttle.pace(&db, 1, || thread::sleep(STALL_MIN));
+        assert_eq!(throttle.stalled(), Duration::ZERO);
     }
 
     #[test]

@@ -53,20 +53,23 @@ use crate::{
 };
 
 /// The name of the row about forgotten sessions.
-const FORGOTTEN: SessionRow = SessionRow { client_id: 0, sequence: 0 };
+const FORGOTTEN: SessionRow = SessionRow { client_id: 0, sequence: 0, holder: 0 };
+
+/// The client id of a session, and its [holder](SessionStamp::holder).
+type Name = (u64, u32);
 
 /// The sessions of a region.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Sessions {
     region_id: RegionId,
     /// In boxes, because a node of the tree has room for eleven, and most regions have one.
-    by_client: BTreeMap<u64, Box<Session>>,
+    by_client: BTreeMap<Name, Box<Session>>,
     /// The highest client id among forgotten sessions. A session with a higher one was never forgotten.
     forgotten_id: u64,
     /// No session has been idle since before this time, so a horizon up to it needs no search.
     swept_until: WallTime,
     /// The clients whose rows are still to be written.
-    changed: Vec<u64>,
+    changed: Vec<Name>,
 }
 
 /// The correction of a region's highest forgotten client id, if placement has never given out that id.
@@ -132,10 +135,10 @@ impl Sessions {
         if row == FORGOTTEN {
             self.forgotten_id = row::decode_forgotten(value)?;
         } else if row.sequence == 0 {
-            self.by_client.insert(row.client_id, row::decode_session(value)?.into());
+            self.by_client.insert((row.client_id, row.holder), row::decode_session(value)?.into());
         } else {
             // The row of the session comes before those of its answers.
-            let session = self.by_client.get_mut(&row.client_id);
+            let session = self.by_client.get_mut(&(row.client_id, row.holder));
             let session = session.ok_or(Malformed { reason: "an answer without its session" })?;
             session.kept.insert(row.sequence, row::decode_answer(value)?);
         }
@@ -152,7 +155,7 @@ impl Sessions {
         round: &mut Round,
     ) -> Result<Outcome> {
         stamp.check()?;
-        let known = match self.by_client.get(&stamp.client_id) {
+        let known = match self.by_client.get(&(stamp.client_id, stamp.holder)) {
             None => self.check_unknown(stamp, scope).map(|()| None),
             Some(session) => session.find_answer(stamp.sequence, command),
         };
@@ -181,8 +184,8 @@ impl Sessions {
     }
 
     /// Returns whether the region has forgotten no answer of a session.
-    fn is_complete_for(&self, client_id: u64) -> bool {
-        client_id > self.forgotten_id || self.by_client.contains_key(&client_id)
+    fn is_complete_for(&self, name: Name) -> bool {
+        name.0 > self.forgotten_id || self.by_client.contains_key(&name)
     }
 
     /// Refuses a session without a row that the region may have forgotten.
@@ -205,19 +208,19 @@ impl Sessions {
         clock: WallTime,
         round: &mut Round,
     ) {
-        let SessionStamp { client_id, sequence, low_water_mark, is_part } = *stamp;
-        let region_id = self.region_id;
+        let SessionStamp { client_id, sequence, low_water_mark, is_part, holder } = *stamp;
+        let (region_id, name) = (self.region_id, (client_id, holder));
         // The time may have gone back. A peer that has just loaded the rows must forget the same sessions.
         self.swept_until = self.swept_until.min(clock);
-        let session = self.by_client.entry(client_id).or_default();
+        let session = self.by_client.entry(name).or_default();
         session.clock = clock;
         if !std::mem::replace(&mut session.is_changed, true) {
-            self.changed.push(client_id);
+            self.changed.push(name);
         }
         if low_water_mark > session.effective.low_water_mark() {
             session.effective.raise(low_water_mark);
             while let Some(answer) = session.kept.first_entry().filter(|it| *it.key() < low_water_mark) {
-                delete_row(region_id, client_id, answer.remove_entry().0, round);
+                delete_row(region_id, name, answer.remove_entry().0, round);
             }
         }
         let answer = if let Outcome::Swapped { is_swapped: false, previous } = outcome {
@@ -228,7 +231,7 @@ impl Sessions {
         } else {
             return session.effective.insert(sequence);
         };
-        let key = keys::session_key(region_id, SessionRow { client_id, sequence });
+        let key = keys::session_key(region_id, row_of(name, sequence));
         round.batch_mut().put(&[&key], &[&row::encode_answer(session.keep(sequence, answer))]);
     }
 
@@ -249,11 +252,11 @@ impl Sessions {
 
     /// Writes a row for each client with a write since the last call. The rows must be in the same batch as those writes.
     pub fn write(&mut self, round: &mut Round) {
-        for client_id in self.changed.drain(..) {
-            let Some(session) = self.by_client.get_mut(&client_id) else { continue };
+        for name in self.changed.drain(..) {
+            let Some(session) = self.by_client.get_mut(&name) else { continue };
             session.is_changed = false;
 
-            let key = keys::session_key(self.region_id, SessionRow { client_id, sequence: 0 });
+            let key = keys::session_key(self.region_id, row_of(name, 0));
             round.put_encoded(&key, |buffer| row::encode_session(session, buffer));
         }
     }
@@ -261,10 +264,10 @@ impl Sessions {
     /// Forgets the sessions whose last write is so old that `is_over`.
     fn forget(&mut self, is_over: impl Fn(WallTime) -> bool, round: &mut Round) {
         let (region_id, known_id) = (self.region_id, self.forgotten_id);
-        for (client_id, session) in self.by_client.extract_if(.., |_, session| is_over(session.clock)) {
-            self.forgotten_id = self.forgotten_id.max(client_id);
+        for (name, session) in self.by_client.extract_if(.., |_, session| is_over(session.clock)) {
+            self.forgotten_id = self.forgotten_id.max(name.0);
             for sequence in session.kept.into_keys().chain([0]) {
-                delete_row(region_id, client_id, sequence, round);
+                delete_row(region_id, name, sequence, round);
             }
         }
         if self.forgotten_id > known_id {
@@ -295,16 +298,16 @@ pub fn join(
     // A session that one region may have forgotten ends in both: its writes to that region would be executed again.
     target.by_client.retain(|id, _| source.is_complete_for(*id));
     source.by_client.retain(|id, _| target.is_complete_for(*id));
-    for (client_id, session) in source.by_client {
-        target.by_client.entry(client_id).or_default().join(*session);
+    for (name, session) in source.by_client {
+        target.by_client.entry(name).or_default().join(*session);
     }
     let mut buffer = Vec::new();
     let mut put = |row, value: &[u8]| batch.put(&[&keys::session_key(target_id, row)], &[value]);
-    for (client_id, session) in target.by_client {
+    for (name, session) in target.by_client {
         row::encode_session(&session, &mut buffer);
-        put(SessionRow { client_id, sequence: 0 }, &buffer);
+        put(row_of(name, 0), &buffer);
         for (sequence, answer) in session.kept {
-            put(SessionRow { client_id, sequence }, &row::encode_answer(&answer));
+            put(row_of(name, sequence), &row::encode_answer(&answer));
         }
     }
     let forgotten_id = target.forgotten_id.max(source.forgotten_id);
@@ -384,8 +387,12 @@ fn effect_of(command: &Command) -> Outcome {
     }
 }
 
-fn delete_row(region_id: RegionId, client_id: u64, sequence: u64, round: &mut Round) {
-    round.batch_mut().delete(&[&keys::session_key(region_id, SessionRow { client_id, sequence })]);
+fn row_of((client_id, holder): Name, sequence: u64) -> SessionRow {
+    SessionRow { client_id, sequence, holder }
+}
+
+fn delete_row(region_id: RegionId, name: Name, sequence: u64, round: &mut Round) {
+    round.batch_mut().delete(&[&keys::session_key(region_id, row_of(name, sequence))]);
 }
 
 /// Most regions have one client with a session, or a few.

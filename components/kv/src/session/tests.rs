@@ -118,12 +118,8 @@ fn run(seed: u64) {
             let at = usize::try_from(random.below(clients.len() as u64)).unwrap();
             let client = &mut clients[at];
             let mark = client.mark + random.below(client.next - client.mark + 1);
-            let stamp = SessionStamp {
-                client_id: client.id,
-                sequence: client.next,
-                low_water_mark: mark,
-                is_part: false,
-            };
+            let (client_id, holder) = (client.id, u32::from(at % 2 == 1));
+            let stamp = SessionStamp { client_id, low_water_mark: mark, holder, ..stamp_of(0, client.next) };
             let command = any_command(&mut random, writes.len() as u64);
             client.next += 1 + random.below(2);
             match sessions.apply(&stamp, &command, &scope(clock), engine.as_ref(), &mut round) {
@@ -190,8 +186,13 @@ fn a_region_forgets_the_oldest_sessions_when_it_has_too_many() {
     let mut sessions = Sessions::load(REGION_ID, engine.as_ref()).unwrap();
     let mut round = Round::new();
     let command = Command::Delete { key: "k".into() };
-    let stamp =
-        |began| SessionStamp { client_id: client_id(began), sequence: 1, low_water_mark: 1, is_part: false };
+    let stamp = |began| SessionStamp {
+        client_id: client_id(began),
+        sequence: 1,
+        low_water_mark: 1,
+        is_part: false,
+        holder: 0,
+    };
     let count = SESSIONS_MAX as u64;
     for began in 1..=count + 1 {
         sessions.apply(&stamp(began), &command, &scope(began), engine.as_ref(), &mut round).unwrap();
@@ -207,7 +208,7 @@ fn a_region_forgets_the_oldest_sessions_when_it_has_too_many() {
 const NEIGHBOUR_ID: RegionId = RegionId(3);
 
 fn stamp_of(began: u64, sequence: u64) -> SessionStamp {
-    SessionStamp { client_id: client_id(began), sequence, low_water_mark: 1, is_part: false }
+    SessionStamp { client_id: client_id(began), sequence, low_water_mark: 1, is_part: false, holder: 0 }
 }
 
 /// Sends a region a write to these keys at the time `clock`. Returns true if it was executed, and false if it was known.
@@ -289,8 +290,13 @@ fn new_sessions_are_taken_after_the_clocks_were_wrong() {
     let mut round = Round::new();
     let command = Command::Delete { key: "k".into() };
     let (right, ahead) = (10_000, 10_000_000);
-    let stamp =
-        |began| SessionStamp { client_id: client_id(began), sequence: 1, low_water_mark: 1, is_part: false };
+    let stamp = |began| SessionStamp {
+        client_id: client_id(began),
+        sequence: 1,
+        low_water_mark: 1,
+        is_part: false,
+        holder: 0,
+    };
     sessions.apply(&stamp(right), &command, &scope(ahead), engine.as_ref(), &mut round).unwrap();
     end_entry(&mut sessions, WallTime(ahead + LIFE), &mut round);
     assert!(sessions.by_client.is_empty());

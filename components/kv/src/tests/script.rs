@@ -305,7 +305,13 @@ fn parse_query(verb: &str, words: &Words<'_>) -> Query {
 fn session_stamp(word: &str) -> SessionStamp {
     let mut numbers = word.split('/').map(|number| number.parse::<u64>().unwrap());
     let mut next = || numbers.next().unwrap();
-    SessionStamp { client_id: next() << 18, sequence: next(), low_water_mark: next(), is_part: false }
+    SessionStamp {
+        client_id: next() << 18,
+        sequence: next(),
+        low_water_mark: next(),
+        is_part: false,
+        holder: 0,
+    }
 }
 
 fn pair(word: &str) -> Pair {

@@ -524,7 +524,7 @@ fn check_answers(seed: u64, world: &World, healed_at: Instant) {
             (Call::Local(LocalCall::ScanRegions(_)), Ok(Answer::Local(LocalAnswer::ScanRegions(routes)))) => {
                 assert_eq!(routes.len(), 1);
             }
-            (_, Err(Error::Unavailable { .. } | Error::Busy { .. })) => {
+            (_, Err(Error::Unavailable { .. } | Error::Unready { .. } | Error::Busy { .. })) => {
                 assert!(
                     *asked < healed_at,
                     "seed {seed}: {call:?} fails with {result:?} while a store leads"

@@ -66,7 +66,7 @@ fn timestamp(scene: &mut Scene) -> Result<Timestamp, Violation> {
 
 /// Sends the first write of a session until the region decides about it.
 fn write_as(scene: &mut Scene, client_id: u64) -> Result<store::Result<Outcome>, Violation> {
-    let session = Some(SessionStamp { client_id, sequence: 1, low_water_mark: 1, is_part: false });
+    let session = Some(SessionStamp { client_id, sequence: 1, low_water_mark: 1, is_part: false, holder: 0 });
     let command = Command::Delete { key: Bytes::from_static(b"no key of a client") };
     for _ in 0..30 {
         if let Some(host) = leader(scene, RegionId::FIRST) {

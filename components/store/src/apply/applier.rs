@@ -252,11 +252,12 @@ impl Applier {
                 .reset_forgotten(ForgottenReset { wrong_id, new_id }, round);
         }
         effects.request_count += command.requests.len() as u64;
-        let mut responders = proposal.map_or_else(Vec::new, |proposal| {
+        let mut responders = proposal.map_or_else(Vec::new, |mut proposal| {
             assert_eq!(proposal.term, term, "only the leader of the entry's term answers for it");
             if self.region.id != RegionId::PLACEMENT {
                 effects.timed.push((proposal.times, proposal.responders.len()));
             }
+            proposal.responders.iter_mut().for_each(|it| proposal.times.note_in(it.marks()));
             effects.claims.extend(proposal.claim);
             proposal.responders
         });

@@ -287,7 +287,8 @@ impl ReadWorker {
         round: &RoundSnapshot<'_>,
         slice_bytes: &mut usize,
     ) {
-        let ConfirmedRead { request: ReadRequest { query, responder, .. }, arrived, .. } = ready.read;
+        let ConfirmedRead { request: ReadRequest { query, mut responder, .. }, arrived, .. } = ready.read;
+        responder.marks().confirmed = now;
         if ready.view.may_be_closed(ready.applied)
             && let Err(error) = kv::command::fence::check_query(&query, &region, &**round.snapshot)
         {
@@ -355,7 +356,8 @@ impl ReadWorker {
             && self.parts.views.find(context.region_id).is_some_and(|view| !view.is_leader())
     }
 
-    fn route_by_view(&mut self, now: Now, read: PendingRead) {
+    fn route_by_view(&mut self, now: Now, mut read: PendingRead) {
+        read.request.responder.marks().taken = now.monotonic;
         let arrived = read.arrived;
         self.parts.background.note_wait(now.monotonic, now.monotonic.since(arrived));
         if !is_awaited(&read.request.responder, read.request.context.timeout, arrived, now.monotonic) {

@@ -14,6 +14,7 @@ use crate::{
     error::{Error, Result},
     ledger::{Account, Ledger, Reservation},
     limits::PROPOSAL_OVERHEAD_BYTES,
+    stages::Marks,
 };
 
 /// The address of a request, checked in the order of [`Error`]'s variants, and the client's timeout.
@@ -46,6 +47,7 @@ pub struct Responder<T>(Option<Box<dyn Recipient<T>>>);
 /// The receiver of the answer to one request.
 trait Recipient<T>: Send {
     fn has_left(&self) -> bool;
+    fn marks(&mut self) -> &mut Marks;
     fn answer(self: Box<Self>, result: Result<T>, token: Option<Token>);
 }
 
@@ -54,15 +56,22 @@ struct ClientRecipient<C, F> {
     client: C,
     has_left: fn(&C) -> bool,
     answer: F,
+    marks: Marks,
 }
 
-impl<T, C: Send, F: FnOnce(C, Result<T>, Option<Token>) + Send> Recipient<T> for ClientRecipient<C, F> {
+impl<T, C: Send, F: FnOnce(C, Result<T>, Option<Token>, &Marks) + Send> Recipient<T>
+    for ClientRecipient<C, F>
+{
     fn has_left(&self) -> bool {
         (self.has_left)(&self.client)
     }
 
+    fn marks(&mut self) -> &mut Marks {
+        &mut self.marks
+    }
+
     fn answer(self: Box<Self>, result: Result<T>, token: Option<Token>) {
-        (self.answer)(self.client, result, token);
+        (self.answer)(self.client, result, token, &self.marks);
     }
 }
 
@@ -80,7 +89,20 @@ impl<T> Responder<T> {
         has_left: fn(&C) -> bool,
         answer: impl FnOnce(C, Result<T>, Option<Token>) + Send + 'static,
     ) -> Responder<T> {
-        Responder(Some(Box::new(ClientRecipient { client, has_left, answer })))
+        Responder::timed(client, has_left, |client, result, token, _| answer(client, result, token))
+    }
+
+    /// Does the same as [`Responder::for_client`], and also gives `answer` the times of the request's stages.
+    pub fn timed<C: Send + 'static>(
+        client: C,
+        has_left: fn(&C) -> bool,
+        answer: impl FnOnce(C, Result<T>, Option<Token>, &Marks) + Send + 'static,
+    ) -> Responder<T> {
+        Responder(Some(Box::new(ClientRecipient { client, has_left, answer, marks: Marks::default() })))
+    }
+
+    pub(crate) fn marks(&mut self) -> &mut Marks {
+        self.0.as_mut().expect("only its answer empties a responder").marks()
     }
 
     /// Returns whether the client no longer waits for the answer.

@@ -92,6 +92,7 @@ impl RaftWorker {
         self.shared.health.on_timestamp_question(now, timestamp);
         self.timestamp_waits.is_answering = true;
         for (mut admitted, need) in std::mem::take(&mut self.timestamp_waits.asked) {
+            admitted.proposal.responder.marks().stamped = now;
             // The region's queue would take this wait for an overload, and refuse every write while placement is far away.
             let waited = now.since(std::mem::replace(&mut admitted.arrived, now));
             let timeout = &mut admitted.proposal.context.timeout;

@@ -167,7 +167,7 @@ fn a_get_does_not_miss_a_lock_whose_renewal_then_succeeds() {
     cluster.advance(Duration::from_millis(50));
     let first = leader(&cluster);
     cluster.cut(first);
-    let stamp = SessionStamp { client_id: 1, sequence: 1, low_water_mark: 1, is_part: false };
+    let stamp = SessionStamp { client_id: 1, sequence: 1, low_water_mark: 1, is_part: false, holder: 0 };
     let renewal = cluster.start_submit_as(RegionId::FIRST, stamp, swap("lock", "owner", "renewed"));
     cluster.advance(Duration::from_millis(100));
     assert_eq!(cluster.read(first, get("lock")), Ok(Answer::Value(Some("owner".into()))));

@@ -167,7 +167,8 @@ fn a_write_from_before_the_range_closed_keeps_its_answer() {
     let mut cluster = Cluster::with_stores(1);
     cluster.store(FIRST).note_timestamp(9);
     let write = |sequence| {
-        let session = Some(SessionStamp { client_id: 5, sequence, low_water_mark: 1, is_part: false });
+        let session =
+            Some(SessionStamp { client_id: 5, sequence, low_water_mark: 1, is_part: false, holder: 0 });
         Request { session, ..put(0) }
     };
     for request in [write(1), close(OWNER), write(1)] {

@@ -25,7 +25,7 @@ fn client_id(born: u64) -> u64 {
 }
 
 pub(crate) fn stamp(sequence: u64) -> SessionStamp {
-    SessionStamp { client_id: client_id(1), sequence, low_water_mark: 1, is_part: false }
+    SessionStamp { client_id: client_id(1), sequence, low_water_mark: 1, is_part: false, holder: 0 }
 }
 
 fn put(value: &'static str) -> Command {
@@ -217,7 +217,8 @@ fn an_idle_session_ends_and_its_late_repetition_is_refused() {
     cluster.pass(Duration::from_secs(10));
     // The session of another client brings the region to look for idle ones.
     let now = cluster.store(FIRST).now().wall.0;
-    let other = SessionStamp { client_id: client_id(now), sequence: 1, low_water_mark: 1, is_part: false };
+    let other =
+        SessionStamp { client_id: client_id(now), sequence: 1, low_water_mark: 1, is_part: false, holder: 0 };
     assert_eq!(cluster.submit_as(RegionId::FIRST, other, put("other")), Ok(Outcome::Done));
     for (sequence, (command, _)) in (1..).zip(writes()) {
         let repeated = cluster.submit_as(RegionId::FIRST, stamp(sequence), command);
@@ -328,7 +329,7 @@ fn a_follower_that_fails_amid_gathered_entries_keeps_no_write_without_its_answer
     }
     cluster.advance(Duration::from_secs(1));
     assert!(cluster.status(THIRD, RegionId::FIRST).is_some_and(|status| status.is_quarantined));
-    let row = kv::keys::SessionRow { client_id: client_id(1), sequence: 0 };
+    let row = kv::keys::SessionRow { client_id: client_id(1), sequence: 0, holder: 0 };
     let has = |store| {
         let answers = cluster.disk(store).1.get(&kv::keys::session_key(RegionId::FIRST, row));
         (cluster.stored(store, "y").is_some(), answers.expect("memory does not fail").is_some())

@@ -41,3 +41,11 @@ function choices(name) {
 function linkTo(noun, id, text = `${noun} ${id}`) {
   return link(`#/${noun}/${id}`, text);
 }
+
+/**
+ * Returns a text in which the stores and regions are links.
+ * @param {string} text
+ */
+function linked(text) {
+  return text.split(/\b((?:store|region) \d+)\b/).map((part, at) => (at % 2 ? link(`#/${part.replace(" ", "/")}`, part) : part));
+}

@@ -19,6 +19,7 @@ interface Status extends Answer {
   /** Null: placement does not answer. */
   operations: Operation[] | null;
   last_backup: { id: string; taken_at: string } | null;
+  backed_up_to: string | null;
   restore: { backup: string; from: string; to: string } | null;
 }
 
@@ -56,6 +57,8 @@ interface Region extends Answer {
   end_key: string;
   size_bytes: number;
   key_count: number;
+  writes_per_second: number;
+  reads_per_second: number;
   leader: number | null;
   copies: Copy[];
   copies_counted: number;
@@ -93,6 +96,7 @@ interface Operation {
   store: number | null;
   state: "running" | "done" | "cancelled" | "failed" | "unknown";
   done_percent: number;
+  started: string;
   age_seconds: number;
   reason: string;
   why: string | null;
@@ -137,6 +141,30 @@ interface Upgrade extends Answer {
   stores: { id: number; is_silent: boolean; version: string; commit: string | null; cluster_version_max: number; regions_behind: number }[];
 }
 
+interface Caller {
+  name: string;
+  requests_per_second: number;
+  written_bytes_per_second: number;
+  read_bytes_per_second: number;
+  refusals_per_second: number;
+  delays_per_second: number;
+  p99_seconds: number;
+  share_percent: number;
+  quota: string | null;
+}
+
+interface SlowRequest {
+  ended: string;
+  store: number;
+  client: string;
+  method: string;
+  region: number;
+  size_bytes: number;
+  seconds: number;
+  stage_seconds: number[];
+  error: string | null;
+}
+
 /** The answer of each view. */
 interface Views {
   cluster: { status: Status; map: RegionMap };
@@ -150,5 +178,8 @@ interface Views {
   /** An operation that is not known has only its id and state. */
   operation: Answer & (Operation | Pick<Operation, "id" | "state">);
   pins: Answer & { pins: Pin[] };
+  clients: Answer & { clients: Caller[] };
+  slow: Answer & { requests: SlowRequest[] };
+  feeds: Answer & { feeds: { name: string; from: string; to: string; created: string; backed_up_to: string | null }[] };
   upgrade: Upgrade;
 }

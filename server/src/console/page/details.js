@@ -1,6 +1,7 @@
 // One store, one region, one operation, and the state of backups, scrub and upgrade.
 
 const STAGES = ["queue", "log", "replication", "apply"];
+const PLACEMENT_REGION = 1;
 
 /** @param {Views["store"]} it */
 function drawStore(it) {
@@ -35,7 +36,8 @@ function drawRegion(it) {
     facts([
       ["region", linkTo("region", it.id, String(it.id))],
       ["problem", it.explanation, "unavailable"],
-      ["keys", keys(it)],
+      ["keys", it.id === PLACEMENT_REGION ? "none: it holds placement's metadata" : keys(it)],
+      ["per second", `${count(it.writes_per_second)} writes, ${count(it.reads_per_second)} reads`],
       ["size", `${estimate(it.size_bytes)}, ~${counted(it.key_count, "key")}`],
       ["healthy replicas", `${it.copies_counted} of ${it.copies_wanted}`],
       ["last verified", it.verified ? dated(it.verified) : "never"],
@@ -66,10 +68,14 @@ function problemOf({ problems }, code) {
 
 /** @param {Status} status */
 function drawBackups(status) {
-  const { last_backup, restore } = status;
+  const { last_backup, restore, backed_up_to, as_of } = status;
+  const lag = backed_up_to && `${count(Math.max(0, Math.round((Date.parse(as_of) - Date.parse(backed_up_to)) / 1e3)))} s behind`;
   return facts([
     ["overdue", problemOf(status, "backup-overdue"), "degraded"],
     ["last backup", last_backup ? `${last_backup.id}, taken at ${dated(last_backup.taken_at)}` : "No backup is known."],
+    ["continuous backup", backed_up_to ? `It can restore times up to ${dated(backed_up_to)}, and is ${lag}.` : "None has reported."],
+    ["earliest time", backed_up_to && ["Only the repository knows it: ", html("code", "", "sheaf backup list REPOSITORY")]],
+    ["lagging", problemOf(status, "backup-lag"), "degraded"],
     ["open restore", restore && `backup ${restore.backup}, ${keys({ start_key: restore.from, end_key: restore.to })}`, "degraded"],
   ]);
 }

@@ -3,6 +3,9 @@
 /** @typedef {Node | string | number | ContentList} Content */
 /** @typedef {Content[]} ContentList */
 
+/** The most rows that a table shows. */
+const ROWS_MAX = 500;
+
 /** @param {Content} content @returns {(Node | string)[]} */
 function flattened(content) {
   if (Array.isArray(content)) return content.flatMap(flattened);
@@ -64,7 +67,9 @@ function row(tone, cells) {
 /** @param {string} kind @param {string[]} heads @param {HTMLElement[]} rows @param {string} otherwise */
 function table(kind, heads, rows, otherwise) {
   if (!rows.length) return note(otherwise);
-  return html("div", "table", html("table", kind, html("tr", "", heads.map((head) => html("th", "", head))), rows));
+  const shown = html("table", kind, html("tr", "", heads.map((head) => html("th", "", head))), rows.slice(0, ROWS_MAX));
+  const cut = rows.length > ROWS_MAX ? html("p", "gap", `${counted(rows.length - ROWS_MAX, "more row")} left out: the command lists all.`) : [];
+  return [html("div", "table", shown), cut];
 }
 
 /**
@@ -77,20 +82,46 @@ function facts(entries) {
 }
 
 /**
- * Replaces the content of an element. The reader keeps a selection, the focus, and the place in a table.
+ * Gives an element this content. Nodes that stay the same keep a selection, a pressed button, and the place in a table.
  * @param {HTMLElement} place @param {Content} content
  */
 function draw(place, content) {
-  const [next, selection, focused] = [html("div", "", content), getSelection(), document.activeElement];
-  const isSelected = selection?.isCollapsed === false && place.contains(selection.anchorNode);
-  // A grid shows the state of the cluster, which a selection must not freeze.
-  if ((isSelected && !next.querySelector(".cells")) || next.isEqualNode(place.firstChild)) return;
   /** @type {(element: Element) => string} */
   const nameOf = (element) => element.id || `${element.tagName} ${element.hasAttribute("href") ? element.textContent : ""}`;
+  const focused = document.activeElement;
   const focus = focused && place.contains(focused) ? nameOf(focused) : null;
-  const { scrollTop, scrollLeft } = place.querySelector(".table") ?? { scrollTop: 0, scrollLeft: 0 };
-  place.replaceChildren(next);
-  place.querySelector(".table")?.scrollTo(scrollLeft, scrollTop);
-  const again = [...place.querySelectorAll("a, .cells, .table")].find((element) => nameOf(element) === focus);
-  if (again instanceof HTMLElement || again instanceof SVGElement) again.focus({ preventScroll: true });
+  patchChildren(place, html("div", "", content));
+  if (!focus || (focused?.isConnected && nameOf(focused) === focus)) return;
+  // The link has moved to another row.
+  const again = [...place.querySelectorAll("a")].find((element) => nameOf(element) === focus);
+  again?.focus({ preventScroll: true });
+}
+
+/** @param {Node} parent @param {Node} model Its children may move to `parent`. */
+function patchChildren(parent, model) {
+  const [olds, nexts] = [[...parent.childNodes], [...model.childNodes]];
+  olds.slice(nexts.length).forEach((old) => old.remove());
+  nexts.forEach((next, at) => {
+    const old = olds[at];
+    if (!old) parent.appendChild(next);
+    else if (old.isEqualNode(next)) return;
+    else if (isStylable(old) && isStylable(next) && old.nodeName === next.nodeName && old.id === next.id) patch(old, next);
+    else old.replaceWith(next);
+  });
+}
+
+/** @param {HTMLElement | SVGElement} old @param {HTMLElement | SVGElement} next */
+function patch(old, next) {
+  for (const name of new Set([...old.getAttributeNames(), ...next.getAttributeNames()])) {
+    const value = next.getAttribute(name);
+    if (value === null) old.removeAttribute(name);
+    else if (name === "style") old.style.cssText = value;
+    else if (value !== old.getAttribute(name)) old.setAttribute(name, value);
+  }
+  patchChildren(old, next);
+}
+
+/** @param {Node} node @returns {node is HTMLElement | SVGElement} */
+function isStylable(node) {
+  return node instanceof HTMLElement || node instanceof SVGElement;
 }

@@ -14,7 +14,7 @@
 
 /** @typedef {{ x: number, y: number, anchor: number | null }} Cursor The anchor is the column at which a selection began. */
 
-/** The content and the cursor of each grid. They outlive its elements, which each answer replaces. @type {Map<string, Grid>} */
+/** The content and the cursor of each grid. Each answer replaces the content. @type {Map<string, Grid>} */
 const grids = new Map();
 /** @type {Map<string, Cursor>} */
 const cursors = new Map();
@@ -70,7 +70,10 @@ function keyAxis(columns) {
   const shared = first.findIndex((letter, at) => others.some((key) => key[at] !== letter));
   const labels = starts.map((key, at) => {
     const text = key.length && shared > 10 ? `…${key.slice(shared - 6).join("")}` : key.join("");
-    return styled(html("small", "", text || "first key"), "width", `${(100 * Math.min(step, columns.length - at * step)) / columns.length}%`);
+    /** @type {(steps: number) => string} */
+    const width = (steps) => `${(100 * Math.min(steps * step, columns.length - at * step)) / columns.length}%`;
+    // A phone shows every other label.
+    return styled(styled(html("small", "", text || "first key"), "--width", width(1)), "--phone-width", width(2));
   });
   return html("div", "keys", labels);
 }
@@ -116,7 +119,7 @@ function moveCursor(grid, cursor) {
 }
 
 /**
- * Shows the selected columns on the map, or the page of their only region.
+ * Shows the selected columns on both maps, or the page of their only region.
  * @param {Grid} grid
  */
 function zoom(grid) {
@@ -141,7 +144,10 @@ function listen(cells, id) {
     return { x: Math.floor(((clientX - left) / width) * columns.length), y: Math.floor(((clientY - top) / height) * rows.length) };
   };
   on("pointerdown", (event, grid) => {
-    if (event.button === 0) moveCursor(grid, { ...placeOf(event, grid), anchor: placeOf(event, grid).x });
+    if (event.button !== 0) return;
+    // A drag may end outside the grid.
+    cells.setPointerCapture(event.pointerId);
+    moveCursor(grid, { ...placeOf(event, grid), anchor: placeOf(event, grid).x });
   });
   on("pointermove", (event, grid) => {
     moveCursor(grid, { ...placeOf(event, grid), anchor: event.buttons ? (cursors.get(id)?.anchor ?? null) : null });

@@ -7,14 +7,18 @@ const SUSPECTS_URL = "console/suspects";
 const SUSPECTS_TIMEOUT_MS = 3_000;
 
 /** The time from one question of a view to the next. Figures over time change only every five seconds. @type {Record<string, number>} */
-const INTERVALS_MS = { heat: 5_000, history: 5_000, upgrade: 15_000, events: 2_000 };
+const INTERVALS_MS = { heat: 5_000, history: 5_000, upgrade: 15_000, events: 2_000, slow: 5_000 };
 const INTERVAL_MS = 1_000;
 const SUSPECTS_INTERVAL_MS = 400;
 /** The least pause after a slow answer. */
 const PAUSE_MIN_MS = 250;
 
-/** The path on the screen, and the end of its questions. @type {{ path: string | null, end: AbortController }} */
-const shown = { path: null, end: new AbortController() };
+/** The subject on the screen, and the end of its questions. @type {{ subject: string | null, end: AbortController }} */
+const shown = { subject: null, end: new AbortController() };
+
+/** The last pages as the reader left them, by their subjects. @type {Map<string, { nodes: Element[], top: number, focused: Element | null }>} */
+const left = new Map();
+const LEFT_MAX = 10;
 
 /** The time at which the page learned that each suspected store is silent. @type {Map<number, number>} */
 let suspects = new Map();
@@ -34,7 +38,8 @@ async function ask(url, end) {
     if (response.ok) return { answer: await response.json(), askedAt };
     return { failure: await response.text(), isAboutQuestion: response.status < 500 };
   } catch (error) {
-    return { failure: String(error), isAboutQuestion: false };
+    const isLate = error instanceof DOMException && error.name === "TimeoutError";
+    return { failure: isLate ? `The store has not answered within ${timeoutMs / 1e3} s.` : "The store cannot be reached.", isAboutQuestion: false };
   }
 }
 
@@ -121,19 +126,33 @@ function followCluster(url, sections, end) {
   });
 }
 
+/**
+ * Exchanges the page. Back and Forward find it as it was, and grey until its answers have come.
+ * @param {string} subject @param {Section[]} sections
+ */
+function turnTo(subject, sections) {
+  const [page, known] = [byId("page"), history.state ? left.get(subject) : undefined];
+  left.delete(subject);
+  if (shown.subject !== null) left.set(shown.subject, { nodes: [...page.children], top: scrollY, focused: document.activeElement });
+  [...left.keys()].slice(0, -LEFT_MAX).forEach((oldest) => left.delete(oldest));
+  known?.nodes.forEach((section) => section.classList.add("stale"));
+  page.replaceChildren(...(known?.nodes ?? (sections.length ? sections.map(frameOf) : [html("section", "", "There is no such page.")])));
+  if (shown.subject !== null) (known?.focused && isStylable(known.focused) ? known.focused : page).focus({ preventScroll: true });
+  cursors.clear();
+  scrollTo(0, known?.top ?? 0);
+}
+
 function showPage() {
-  const { path } = address();
+  const { path, query } = address();
   const [name = "", id = ""] = path.split("/");
-  const sections = PAGES.get(name)?.(id) ?? [];
-  if (path !== shown.path) {
-    byId("page").replaceChildren(...(sections.length ? sections.map(frameOf) : [html("section", "", "There is no such page.")]));
-    if (shown.path !== null) byId("page").focus({ preventScroll: true });
-    document.title = path ? `${sections[0]?.title ?? "No page"} · Sheaf` : "Sheaf";
-    cursors.clear();
-    scrollTo(0, 0);
-  }
+  const sections = (/^\d*$/.test(id) ? PAGES.get(name)?.(id) : null) ?? [];
+  const subject = `${path}?${query.get("key") ?? ""}`;
+  if (subject !== shown.subject) turnTo(subject, sections);
+  // The mark tells a return to this address from a new visit.
+  history.replaceState(true, "");
+  document.title = path ? `${sections[0]?.title ?? "No page"} · Sheaf` : "Sheaf";
   shown.end.abort();
-  [shown.path, shown.end] = [path, new AbortController()];
+  [shown.subject, shown.end] = [subject, new AbortController()];
 
   const verdictUrl = urlOf("cluster", zoomQuery());
   /** @type {Map<string, Section[]>} */
@@ -158,5 +177,6 @@ byId("search").addEventListener("submit", (event) => {
   event.preventDefault();
   location.hash = `#/key?${new URLSearchParams({ key: /** @type {HTMLInputElement} */ (byId("key")).value })}`;
 });
+history.scrollRestoration = "manual";
 addEventListener("hashchange", showPage);
 showPage();

@@ -15,10 +15,7 @@
 
 /** @typedef {{ [V in keyof Views]: SectionOf<V> }[keyof Views]} Section */
 
-/** The most operations that a list shows. */
-const OPERATIONS_MAX = 200;
-
-/** Returns the query of the view "cluster". The verdict and the map share its answer. */
+/** Returns the keys that the map and the heat map show. The verdict shares the answer of the map. */
 function zoomQuery() {
   return { from: address().query.get("from") ?? "", to: address().query.get("to") ?? "" };
 }
@@ -47,7 +44,7 @@ function eventsSection(filter) {
 /** @param {Record<string, string>} query @returns {Section} */
 function operationsSection(query) {
   /** @type {SectionOf<"operations">["show"]} */
-  const show = (it) => [it, drawOperations(it.operations.slice(-OPERATIONS_MAX).reverse(), "No operation is known.")];
+  const show = (it) => [it, drawOperations([...it.operations].reverse(), "No operation is known.")];
   return { id: "operations", title: "Operations", isHalf: Object.keys(query).length > 0, view: "operations", query, show };
 }
 
@@ -56,13 +53,13 @@ const PAGES = new Map(/** @type {[string, (id: string) => Section[]][]} */ ([
   ["", () => [
     { id: "map", title: "Regions", view: "cluster", query: zoomQuery(), choices: ["colour"], show: ({ map }) => [map, drawMap(map)] },
     {
-      id: "heat", title: "Load by keys", view: "heat", query: { since: chosen("since"), by: chosen("by") }, choices: ["by", "since"],
-      show: (it) => [it, drawHeat(it)],
+      id: "heat", title: "Load by keys", view: "heat", query: { since: chosen("since"), by: chosen("by"), ...zoomQuery() },
+      choices: ["by", "since"], show: (it) => [it, drawHeat(it)],
     },
     chartsSection({}),
     statusSection("stores", "Stores", "sheaf store list -o wide", drawStores),
     statusSection("operations", "Running operations", "sheaf op list", ({ operations }) =>
-      drawOperations(operations?.slice(0, OPERATIONS_MAX) ?? [], operations ? "No operation is running." : "Placement does not answer.")),
+      drawOperations(operations ?? [], operations ? "No operation is running." : "Placement does not answer.")),
     eventsSection({}),
   ]],
   ["store", (store) => [
@@ -83,11 +80,16 @@ const PAGES = new Map(/** @type {[string, (id: string) => Section[]][]} */ ([
   ["op", (operation) => [
     { id: "operation", title: `Operation ${operation}`, view: "operation", query: { operation }, show: (it) => [it, drawOperation(it)] },
   ]],
+  ["clients", () => [
+    { id: "clients", title: "Clients", view: "clients", show: (it) => [it, drawClients(it)] },
+    { id: "slow", title: "Slowest requests", view: "slow", query: { since: chosen("since") }, choices: ["since"], show: (it) => [it, drawSlow(it)] },
+  ]],
   ["operations", () => [operationsSection({})]],
   ["pins", () => [{ id: "pins", title: "Pins", view: "pins", show: (it) => [it, [html("p", "", it.head), drawPins(it.pins)]] }]],
   ["maintenance", () => [
     statusSection("backups", "Backups", "sheaf status", drawBackups),
     statusSection("scrub", "Scrub", "sheaf status -o json", drawScrub),
+    { id: "feeds", title: "Feeds", view: "feeds", show: (it) => [it, drawFeeds(it)] },
     { id: "upgrade", title: "Upgrade", view: "upgrade", show: (it) => [it, drawUpgrade(it)] },
   ]],
 ]));

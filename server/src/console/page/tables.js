@@ -1,10 +1,7 @@
-// The verdict, and the lists of stores, operations, pins and events.
+// The verdict, and the lists of stores, operations, pins, events, clients and slow requests.
 
 /** An operation that has run for longer is likely stuck. */
 const OPERATION_SLOW_SECONDS = 30;
-
-/** The most pins that a list shows. */
-const PINS_MAX = 500;
 
 /** @param {Status} status */
 function drawAdvice(status) {
@@ -61,22 +58,49 @@ function drawOperations(operations, otherwise) {
   /** @type {(it: Operation) => string} */
   const tone = (it) => (it.state === "failed" || (it.state === "running" && it.age_seconds > OPERATION_SLOW_SECONDS) ? "degraded" : "");
   const rows = operations.map((it) => row(tone(it), [
-    linkTo("op", it.id), it.what, it.state === "running" ? percent(it.done_percent) : it.state, it.state === "done" ? (it.why ?? "") : it.reason,
+    linkTo("op", it.id), it.what, it.state === "running" ? percent(it.done_percent) : it.state, clock(it.started), it.by,
+    it.state === "done" ? (it.why ?? "") : it.reason,
   ]));
-  return table("prose", ["operation", "what", "state", "reason"], rows, otherwise);
+  return table("prose", ["operation", "what", "state", "started", "by", "reason"], rows, otherwise);
 }
 
 /** @param {Pin[]} pins */
 function drawPins(pins) {
-  const rows = pins.slice(0, PINS_MAX).map((it) => row("", [
+  const rows = pins.map((it) => row("", [
     linkTo("region", it.region), `"${it.start_key}"`, it.kind === "copies" ? "replicas" : it.kind, it.stores.join(", "),
-    it.until ? new Date(it.until).toLocaleString() : "forever", it.by,
+    it.until ? dated(it.until) : "forever", it.by,
   ]));
   return table("prose", ["region", "from", "pin", "stores", "until", "by"], rows, "No region is pinned.");
 }
 
 /** @param {Views["events"]} answer */
 function drawEvents({ events }) {
-  const rows = events.map((event) => row(event.is_warning ? "degraded" : "", [clock(event.at), event.text]));
+  const rows = events.map((event) => row(event.is_warning ? "degraded" : "", [clock(event.at), linked(event.text)]));
   return table("prose", ["time", "what"], rows, "Nothing has happened in this time.");
+}
+
+/** @param {Views["clients"]} answer */
+function drawClients({ clients, head }) {
+  const rows = clients.map((it) => row(it.refusals_per_second > 0 ? "degraded" : "", [
+    it.name, count(it.requests_per_second), size(it.written_bytes_per_second), size(it.read_bytes_per_second),
+    count(it.refusals_per_second), count(it.delays_per_second), millis(it.p99_seconds), percent(it.share_percent), it.quota ?? "–",
+  ]));
+  return table("", ["client", "requests/s", "written/s", "read/s", "refused/s", "delayed/s", "p99", "share", "quota on each store"], rows, head);
+}
+
+/** @param {Views["slow"]} answer */
+function drawSlow({ requests, head }) {
+  const rows = requests.map((it) => row(it.error ? "degraded" : "", [
+    clock(it.ended), linkTo("store", it.store), it.client, it.method, linkTo("region", it.region), size(it.size_bytes), millis(it.seconds),
+    ...STAGES.map((_, at) => millis(it.stage_seconds[at])), it.error ?? "",
+  ]));
+  return table("", ["ended", "store", "client", "method", "region", "size", "time", ...STAGES, "error"], rows, head);
+}
+
+/** @param {Views["feeds"]} answer */
+function drawFeeds({ feeds }) {
+  const rows = feeds.map((it) => row("", [
+    it.name, keys({ start_key: it.from, end_key: it.to }), dated(it.created), it.backed_up_to ? dated(it.backed_up_to) : "–",
+  ]));
+  return table("prose", ["feed", "keys", "created", "backed up to"], rows, "There is no feed.");
 }

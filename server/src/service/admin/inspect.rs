@@ -39,7 +39,8 @@ impl inspect_server::Inspect for Inspect {
 
     async fn get_history(&self, request: Request<HistoryRequest>) -> Reply<HistoryResponse> {
         let (request, running) = (request.into_inner(), self.0.started()?);
-        if request.start_keys.len() > COLUMNS_MAX || !request.start_keys.is_sorted() {
+        // The keys before and behind a part of the map have a range each.
+        if request.start_keys.len() > COLUMNS_MAX + 2 || !request.start_keys.is_sorted() {
             return Err(Status::invalid_argument(format!(
                 "a history has up to {COLUMNS_MAX} ascending keys"
             )));
@@ -86,26 +87,8 @@ impl inspect_server::Inspect for Inspect {
         &self,
         request: Request<ListLocalOperationsRequest>,
     ) -> Reply<ListLocalOperationsResponse> {
-        let running = self.0.started()?;
-        let own = self.0.operations.lock().list(&running.store);
-        let (mut operations, mut silent_store_ids) =
-            (Vec::from_iter(own.into_iter().map(operation_row)), Vec::new());
-        if !request.into_inner().is_local {
-            let local = ListLocalOperationsRequest { is_local: true };
-            let question =
-                |mut other: InspectClient<Channel>| async move { other.list_local_operations(local).await };
-            for (id, answer) in gather(&self.0, running, question).await {
-                match answer {
-                    Some(answer) => operations.extend(answer.operations),
-                    None => silent_store_ids.push(id.0),
-                }
-            }
-        }
-        // A caller may have tried one split at several stores. The attempt that may have come furthest counts.
-        let ranks = [OperationState::Unspecified, OperationState::Running, OperationState::Done];
-        operations.sort_by_key(|row| (row.id, Reverse(ranks.iter().position(|state| *state == row.state()))));
-        operations.dedup_by_key(|row| row.id);
-        Ok(Response::new(ListLocalOperationsResponse { operations, silent_store_ids }))
+        let is_local = request.into_inner().is_local;
+        Ok(Response::new(local_operations(&self.0, self.0.started()?, is_local).await))
     }
 
     async fn list_locks(&self, request: Request<ListLocksRequest>) -> Reply<ListLocksResponse> {
@@ -156,6 +139,33 @@ impl Inspect {
         events.sort_by_key(|event| event.at_millis);
         Ok(Response::new(ListEventsResponse { events, silent_store_ids }))
     }
+}
+
+/// Returns the splits and the drains of leaders of this store, and unless `is_local` those of the others.
+pub(super) async fn local_operations(
+    state: &State,
+    running: &Running,
+    is_local: bool,
+) -> ListLocalOperationsResponse {
+    let own = state.operations.lock().list(&running.store);
+    let (mut operations, mut silent_store_ids) =
+        (Vec::from_iter(own.into_iter().map(operation_row)), Vec::new());
+    if !is_local {
+        let local = ListLocalOperationsRequest { is_local: true };
+        let question =
+            |mut other: InspectClient<Channel>| async move { other.list_local_operations(local).await };
+        for (id, answer) in gather(state, running, question).await {
+            match answer {
+                Some(answer) => operations.extend(answer.operations),
+                None => silent_store_ids.push(id.0),
+            }
+        }
+    }
+    // A caller may have tried one split at several stores. The attempt that may have come furthest counts.
+    let ranks = [OperationState::Unspecified, OperationState::Running, OperationState::Done];
+    operations.sort_by_key(|row| (row.id, Reverse(ranks.iter().position(|state| *state == row.state()))));
+    operations.dedup_by_key(|row| row.id);
+    ListLocalOperationsResponse { operations, silent_store_ids }
 }
 
 /// Returns the stats of this store, with the state of its links.

@@ -5,6 +5,7 @@ pub(super) mod backup;
 pub(super) mod convert;
 pub(super) mod inspect;
 pub(super) mod introduce;
+mod operations;
 pub(super) mod recovery;
 pub(super) mod settings;
 
@@ -28,7 +29,7 @@ use types::{
 };
 
 use self::{
-    convert::{add_loads, add_stats, operations_response, region_problems, status_response},
+    convert::{add_loads, add_stats, region_problems, status_response},
     inspect::all_stats,
     introduce::introduce,
 };
@@ -38,7 +39,7 @@ use crate::{
     service::{
         deadline::responder,
         limits::{COLUMNS_MAX, FORWARD_TIMEOUT, INTRODUCED_MAX},
-        status::{Reply, status_of},
+        status::{Reply, busy, forbidden, invalid, status_of},
     },
     state::{Phase, Running, State},
 };
@@ -63,10 +64,7 @@ impl Admin {
     fn running_as(&self, store_id: u64) -> Result<&Running, Status> {
         let running = self.running()?;
         if store_id != running.ident.store_id.0 {
-            return Err(Status::failed_precondition(format!(
-                "this is store {}: ask the store itself",
-                running.ident.store_id
-            )));
+            return Err(forbidden(format!("this is store {}: ask the store itself", running.ident.store_id)));
         }
         Ok(running)
     }
@@ -77,7 +75,7 @@ impl Admin {
             return Ok(own);
         }
         let cluster = running.call(GetCluster).await.map_err(status_of)?;
-        let unknown = || Status::unavailable("the leader of the placement group is not known");
+        let unknown = || busy("the leader of the placement group is not known");
         let leader = cluster.placement_leader.ok_or_else(unknown)?;
         let request = forwarded(admin::ClusterStatusRequest::default());
         let mut there = self.dial(leader).await?;
@@ -91,9 +89,10 @@ impl Admin {
 
     /// Connects to the operators' service of another store.
     async fn dial(&self, store_id: StoreId) -> Result<AdminClient<Channel>, Status> {
-        let address = self.state.book.address_of(store_id).ok_or_else(|| {
-            Status::unavailable(format!("the address of store {store_id}, which leads it, is not known"))
-        })?;
+        let address =
+            self.state.book.address_of(store_id).ok_or_else(|| {
+                busy(format!("the address of store {store_id}, which leads it, is not known"))
+            })?;
         let channel = self.state.dial(store_id, &address).await?.0;
         Ok(AdminClient::new(channel))
     }
@@ -106,13 +105,13 @@ impl Admin {
             return Ok(route_of(region, leader));
         }
         let route = self.call(FindRegion::ById(region_id)).await?;
-        route.ok_or_else(|| Status::not_found(format!("there is no region {region_id}")))
+        route.ok_or_else(|| status_of(placement::Error::RegionNotFound(region_id)))
     }
 
     /// Checks that a registering process listens at the address that it names. Otherwise a single call could take over the
     /// address of a store that restarts, and the cluster would look for stores at addresses where there is none.
     async fn call_back(&self, record: &StoreRecord) -> Result<(), Status> {
-        let refuse = |text: String| Err(Status::failed_precondition(text));
+        let refuse = |text: String| Err(forbidden(text));
         let address = &record.address;
         let answer = match self.state.greet(address).await {
             Ok(answer) => answer,
@@ -146,7 +145,7 @@ impl Admin {
     ) -> Result<u64, Status> {
         let id =
             drains::set_state(self.running()?, caller.name(), store_id, state).await.map_err(status_of)?;
-        id.ok_or_else(|| Status::unavailable("the change is made, but its id is not known: ask again"))
+        id.ok_or_else(|| busy("the change is made, but its id is not known: ask again"))
     }
 
     /// Asks placement to begin a change of a region.
@@ -200,8 +199,7 @@ impl admin_server::Admin for Admin {
             0 => Some(KeyMode::Raw),
             keys => proto::convert::key_mode_of(keys).ok(),
         };
-        let key_mode = key_mode
-            .ok_or_else(|| Status::invalid_argument("keys are raw, txn or keyspaces in this version"))?;
+        let key_mode = key_mode.ok_or_else(|| invalid("keys are raw, txn or keyspaces in this version"))?;
         let (cluster_id, was_initialized) =
             self.state.init(key_mode, request.is_dry_run).await.map_err(Status::failed_precondition)?;
         let addresses = BTreeSet::from_iter(self.state.settings.join.iter().chain([&self.state.address]));
@@ -227,7 +225,7 @@ impl admin_server::Admin for Admin {
         };
         let admin::ClusterStatusRequest { vitals: wanted, map } = request.into_inner();
         if map.as_ref().is_some_and(|map| !(1..=COLUMNS_MAX).contains(&(map.column_count_max as usize))) {
-            return Err(Status::invalid_argument(format!("a map has from 1 to {COLUMNS_MAX} columns")));
+            return Err(invalid(format!("a map has from 1 to {COLUMNS_MAX} columns")));
         }
         let mut vitals = match wanted {
             Some(wanted) => {
@@ -361,7 +359,7 @@ impl admin_server::Admin for Admin {
             (keys, false, Some(count)) if keys.is_empty() => SplitAt::Parts(count),
             _ => {
                 let text = "a region is split at keys, at its middle or into parts: choose one of them";
-                return Err(Status::invalid_argument(text));
+                return Err(invalid(text));
             }
         };
         let request = SplitRequest {
@@ -375,7 +373,7 @@ impl admin_server::Admin for Admin {
             ..SplitRequest::new(RegionId(request.region_id), Vec::new())
         };
         let split = operator::split(Arc::clone(&self.state), caller.name(), request, pin).await;
-        let split = split.ok_or_else(|| Status::unavailable("the store is stopping"))?.map_err(status_of)?;
+        let split = split.ok_or_else(|| busy("the store is stopping"))?.map_err(status_of)?;
         let regions = split.regions.into_iter().map(|region| key_mode.named_region(region).into()).collect();
         Ok(Response::new(admin::SplitRegionResponse { change_id: split.change_id, regions }))
     }
@@ -397,8 +395,7 @@ impl admin_server::Admin for Admin {
 
     async fn pin_regions(&self, request: Request<wire::PinRegions>) -> Reply<wire::PinRegionsResponse> {
         let (request, caller) = audited(request, pins_target);
-        let call =
-            PinRegions::try_from(request).map_err(|error| Status::invalid_argument(error.to_string()))?;
+        let call = PinRegions::try_from(request).map_err(invalid)?;
         self.call(PinRegions { author: caller.name().to_owned(), ..call }).await?;
         Ok(Response::new(wire::PinRegionsResponse {}))
     }
@@ -410,8 +407,8 @@ impl admin_server::Admin for Admin {
         let (request, _) = audited(request, |call| format!("region {}", call.region_id));
         let (responder, receiver) = responder();
         self.running()?.store.compact(RegionId(request.region_id), responder);
-        let (result, _) = receiver.await.map_err(|_| Status::unavailable("the store is stopping"))?;
-        let dropped_entry_count = result.map_err(|error| Status::failed_precondition(error.to_string()))?;
+        let (result, _) = receiver.await.map_err(|_| busy("the store is stopping"))?;
+        let dropped_entry_count = result.map_err(|error| forbidden(error.to_string()))?;
         Ok(Response::new(admin::CompactRegionResponse { dropped_entry_count }))
     }
 
@@ -462,8 +459,7 @@ impl admin_server::Admin for Admin {
         };
         // A store must be able to shed its leaders while placement is down.
         running.store.set_resigned(!request.is_undone);
-        let operation_id =
-            noted.map_err(|_| Status::unavailable("the drain has begun, but placement gives it no id"))?;
+        let operation_id = noted.map_err(|_| busy("the drain has begun, but placement gives it no id"))?;
         Ok(Response::new(admin::OperationStarted { operation_id }))
     }
 
@@ -481,9 +477,7 @@ impl admin_server::Admin for Admin {
     async fn introduce(&self, request: Request<admin::IntroduceRequest>) -> Reply<admin::IntroduceResponse> {
         let (request, _) = audited(request, |call| format!("{} addresses", call.addresses.len()));
         if request.addresses.len() > INTRODUCED_MAX {
-            return Err(Status::invalid_argument(format!(
-                "name at most {INTRODUCED_MAX} addresses at a time"
-            )));
+            return Err(invalid(format!("name at most {INTRODUCED_MAX} addresses at a time")));
         }
         Ok(Response::new(introduce(&self.state, self.running()?, &request.addresses).await))
     }
@@ -550,9 +544,7 @@ impl admin_server::Admin for Admin {
         let version = ClusterVersion(request.version);
         if !version.is_known() {
             let (first, latest) = (ClusterVersion::OLDEST_STORED, ClusterVersion::LATEST);
-            return Err(Status::invalid_argument(format!(
-                "this store knows the versions {first} to {latest}, not {version}"
-            )));
+            return Err(invalid(format!("this store knows the versions {first} to {latest}, not {version}")));
         }
         self.call(FinalizeUpgrade { version, author: caller.name().to_owned() }).await?;
         Ok(Response::new(wire::FinalizeUpgradeResponse {}))
@@ -563,15 +555,19 @@ impl admin_server::Admin for Admin {
         request: Request<admin::ListOperationsRequest>,
     ) -> Reply<admin::ListOperationsResponse> {
         let request = request.into_inner();
-        let running = self.running()?;
         let filter = OperationFilter {
             operation_id: (request.operation_id != 0).then_some(request.operation_id),
             region_id: (request.region_id != 0).then_some(RegionId(request.region_id)),
             has_ended: request.has_ended,
         };
-        let group = async { Ok(self.placement_group(running).await?.0) };
-        let list = operator::list_operations(running, filter, group, status_of).await?;
-        Ok(Response::new(operations_response(list)))
+        Ok(Response::new(self.operations(filter).await?))
+    }
+
+    async fn wait_operation(
+        &self,
+        request: Request<admin::WaitOperationRequest>,
+    ) -> Reply<wire::OperationRow> {
+        Ok(Response::new(self.await_operation(request.into_inner().operation_id).await?))
     }
 
     async fn cancel_operation(
@@ -594,9 +590,8 @@ impl admin_server::Admin for Admin {
         let (request, caller) = audited(request, |call| {
             call.store.iter().map(|row| format!("the store at {}", row.address)).collect()
         });
-        let row = request.store.ok_or_else(|| Status::invalid_argument("no store address is given"))?;
-        let record =
-            StoreRecord::try_from(row).map_err(|error| Status::invalid_argument(error.to_string()))?;
+        let row = request.store.ok_or_else(|| invalid("no store address is given"))?;
+        let record = StoreRecord::try_from(row).map_err(|error| invalid(error))?;
 
         let record = StoreRecord {
             certificate_name: caller.certificate().map(|own| own.name.clone()).unwrap_or_default(),
@@ -613,6 +608,5 @@ impl admin_server::Admin for Admin {
 }
 
 fn pin_time(time: Option<wire::PinTime>) -> Result<PinTime, Status> {
-    PinTime::from_wire(time, "the request", "pin")
-        .map_err(|error| Status::invalid_argument(error.to_string()))
+    PinTime::from_wire(time, "the request", "pin").map_err(invalid)
 }

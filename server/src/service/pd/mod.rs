@@ -103,6 +103,9 @@ impl pd_server::Pd for Pd {
         answer.metadata_mut().insert(proto::KEY_MODE, MetadataValue::from_static(running.key_mode.name()));
         if caller.is_limited() {
             answer.metadata_mut().insert(proto::NO_SESSIONS, 1.into());
+            if let Some(holder) = caller.session_holder() {
+                answer.metadata_mut().insert(proto::SESSION_HOLDER, holder.into());
+            }
         }
         Ok(answer)
     }

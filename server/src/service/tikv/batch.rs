@@ -13,7 +13,6 @@ use std::{
     sync::Arc,
     task::{Context, Poll},
     time::Duration,
-    time::Instant,
 };
 
 use futures::{Stream, future::BoxFuture};
@@ -27,15 +26,16 @@ use proto::{
         batch_commands_response::{self, response::Cmd as Reply},
     },
 };
-use store::{Proposal, ReadRequest, Responder, Store};
+use store::{Proposal, ReadRequest, Store};
 use telemetry::names;
 use tokio::time::sleep;
 use tonic::{Status, Streaming};
 use transport::REQUEST_BYTES_MAX;
-use types::{Outcome, Token};
+use types::{Instant, Outcome, Token};
 
 use crate::{
     access::Caller,
+    callers::{Share, Waiting},
     listener::{ConnectionMemory, Encoded},
     service::{
         limits::{ANSWERS_PER_BATCH_MAX, EMPTY_DELAY_MAX, NO_ROOM_RETRY_AFTER, REQUESTS_PER_TURN},
@@ -60,6 +60,7 @@ pub(crate) struct BatchStream {
     store: Store,
     gate: Gate,
     caller: Arc<Caller>,
+    share: Arc<Share>,
     requests: Streaming<Requests>,
     /// The bytes since the last message, if the client wants to know of their progress.
     arrivals: Option<Arrivals>,
@@ -137,6 +138,7 @@ impl BatchStream {
         metrics.streams.increment(1);
         let sink = Arc::new(Sink::new(memory));
         BatchStream {
+            share: Arc::clone(caller.share(&process.callers)),
             process,
             store,
             gate,
@@ -224,6 +226,7 @@ impl BatchStream {
         let count = request_ids.len() as u64;
         counter!(names::SERVER_REQUESTS, "method" => method).increment(count);
         counter!(names::REQUESTS_DROPPED, "reason" => "late").increment(count);
+        self.share.refuse(count);
         let error = self.caller.region_view(&self.store, self.gate.key_mode).show_error(error);
         let cmd = Some(wrap(R::refused(Refusal::of_many(error, head.region_id, count))));
         let response = Box::new(batch_commands_response::Response { cmd });
@@ -243,7 +246,7 @@ impl BatchStream {
             return;
         }
         let mut work = Work {
-            arrived: Instant::now(),
+            arrived: self.process.callers.on_arrival(),
             request_count: batch.count(),
             proposals: Vec::new(),
             reads: Vec::new(),
@@ -306,42 +309,44 @@ impl BatchStream {
         let view = self.caller.region_view(&self.store, self.gate.key_mode);
         let context = view.real_context(request.take_context());
         let sign = self.gate.signer(wants_token(context.as_ref()));
-        match self
-            .gate
-            .write(context, |has_session| self.caller.permit_write(W::NAME, has_session, request.command()))
-        {
-            Ok((context, request)) => {
-                let (sink, region_id) = (Arc::clone(&self.sink), context.region_id);
-                let limited = self.caller.is_limited().then(|| Arc::clone(&self.caller));
-                let failure_of = self.gate.failure_of(&request.command);
-                let arrived = work.arrived;
-                let answer = move |sink: Arc<Sink>, result: store::Result<_>, token: Option<Token>| {
-                    if let Some(status) = failure_of(&result) {
-                        return sink.fail(status);
-                    }
-                    let bytes = result.as_ref().map_or(0, Outcome::shown_bytes);
-                    let result = result
-                        .inspect(|_| W::METHOD.record(arrived))
-                        .map(|outcome| {
-                            for_client(outcome, limited.as_deref().map(Caller::ranges).unwrap_or_default())
-                        })
-                        .map_err(|error| Refusal::of(view.show_error(error), region_id));
-                    sink.push_or(id, bytes, Some(wrap(written::<W>(result, sign(token)))), || {
-                        Some(wrap(W::Response::refused(Refusal::of(no_room(), region_id))))
-                    });
-                };
-                let responder = Responder::for_client(sink, |sink| sink.is_closed(), answer);
-                let proposal = Proposal { context, request, responder };
-                work.proposals.reserve_exact(work.request_count - work.proposals.len());
-                work.proposals.extend(super::guards::pass(
-                    &self.process,
-                    &self.store,
-                    self.gate.client,
-                    proposal,
-                ));
+        let taken =
+            self.gate.write(context, |holder| self.caller.permit_write(W::NAME, holder, request.command()));
+        let admitted = taken.and_then(|(context, request)| {
+            let ticket =
+                self.share.admit(W::METHOD, context.region_id, request.command.size_bytes(), work.arrived);
+            Ok((context, request, ticket.map_err(Refusal::over_quota)?))
+        });
+        let (context, request, ticket) = match admitted {
+            Ok(admitted) => admitted,
+            Err(refusal) => return self.sink.push(id, Some(wrap(W::Response::refused(refusal)))),
+        };
+        let (sink, region_id, delay) = (Arc::clone(&self.sink), context.region_id, ticket.delay());
+        let limited = self.caller.is_limited().then(|| Arc::clone(&self.caller));
+        let failure_of = self.gate.failure_of(&request.command);
+        let answer = move |sink: Arc<Sink>, result: store::Result<_>, token: Option<Token>, bytes| {
+            if let Some(status) = failure_of(&result) {
+                return sink.fail(status);
             }
-            Err(refusal) => self.sink.push(id, Some(wrap(W::Response::refused(refusal)))),
+            let result = result
+                .map(|outcome| {
+                    for_client(outcome, limited.as_deref().map(Caller::ranges).unwrap_or_default())
+                })
+                .map_err(|error| Refusal::of(view.show_error(error), region_id));
+            sink.push_or(id, bytes, Some(wrap(written::<W>(result, sign(token)))), || {
+                Some(wrap(W::Response::refused(Refusal::of(no_room(), region_id))))
+            });
+        };
+        let responder = ticket.responder(sink, |sink| sink.is_closed(), Outcome::shown_bytes, answer);
+        let proposal = Proposal { context, request, responder };
+        let Some(proposal) = super::guards::pass(&self.process, &self.store, self.gate.client, proposal)
+        else {
+            return;
+        };
+        if let Some(cost) = delay {
+            return self.share.delay(&self.store, Waiting::Write(proposal), cost, work.arrived);
         }
+        work.proposals.reserve_exact(work.request_count - work.proposals.len());
+        work.proposals.push(proposal);
     }
 
     fn finish<W: Write>(&self, id: u64, request: W, wrap: fn(W::Response) -> Reply, work: &mut Work) {
@@ -353,29 +358,36 @@ impl BatchStream {
         let view = self.caller.region_view(&self.store, self.gate.key_mode);
         let context = view.real_context(request.take_context());
         let sign = self.gate.signer(wants_token(context.as_ref()));
-        match self.gate.read(context, || self.caller.permit_read(R::NAME, request.query())) {
-            Ok((context, query)) => {
-                let (sink, region_id, gate) = (Arc::clone(&self.sink), context.region_id, self.gate);
-                let limited = self.caller.is_limited().then(|| Arc::clone(&self.caller));
-                let arrived = work.arrived;
-                let answer = move |sink: Arc<Sink>, result: store::Result<_>, token: Option<Token>| {
-                    let bytes = result.as_ref().map_or(0, answer_bytes);
-                    let own = limited.as_deref().map(Caller::ranges).unwrap_or_default();
-                    let result = result
-                        .inspect(|_| R::METHOD.record(arrived))
-                        .map(|answer| answer_for_client(gate.answer(answer), own))
-                        .map_err(|error| gate.refusal(Refusal::of(view.show_error(error), region_id)));
-                    let response = answered::<R>(result, sign(token));
-                    sink.push_or(id, bytes, Some(wrap(response)), || {
-                        Some(wrap(R::Response::refused(Refusal::of(no_room(), region_id))))
-                    });
-                };
-                let responder = Responder::for_client(sink, |sink| sink.is_closed(), answer);
-                work.reads.reserve_exact(work.request_count - work.reads.len());
-                work.reads.push(ReadRequest { context, query, responder });
+        let taken = self.gate.read(context, || self.caller.permit_read(R::NAME, request.query()));
+        let admitted = taken.and_then(|(context, query)| {
+            let ticket = self.share.admit(R::METHOD, context.region_id, 0, work.arrived);
+            Ok((context, query, ticket.map_err(Refusal::over_quota)?))
+        });
+        let (context, query, ticket) = match admitted {
+            Ok(admitted) => admitted,
+            Err(refusal) => {
+                return self.sink.push(id, Some(wrap(R::Response::refused(self.gate.refusal(refusal)))));
             }
-            Err(refusal) => self.sink.push(id, Some(wrap(R::Response::refused(self.gate.refusal(refusal))))),
+        };
+        let (sink, region_id, gate, delay) =
+            (Arc::clone(&self.sink), context.region_id, self.gate, ticket.delay());
+        let limited = self.caller.is_limited().then(|| Arc::clone(&self.caller));
+        let answer = move |sink: Arc<Sink>, result: store::Result<_>, token: Option<Token>, bytes| {
+            let own = limited.as_deref().map(Caller::ranges).unwrap_or_default();
+            let result = result
+                .map(|answer| answer_for_client(gate.answer(answer), own))
+                .map_err(|error| gate.refusal(Refusal::of(view.show_error(error), region_id)));
+            sink.push_or(id, bytes, Some(wrap(answered::<R>(result, sign(token)))), || {
+                Some(wrap(R::Response::refused(Refusal::of(no_room(), region_id))))
+            });
+        };
+        let responder = ticket.responder(sink, |sink| sink.is_closed(), answer_bytes, answer);
+        let read = ReadRequest { context, query, responder };
+        if let Some(cost) = delay {
+            return self.share.delay(&self.store, Waiting::Read(read), cost, work.arrived);
         }
+        work.reads.reserve_exact(work.request_count - work.reads.len());
+        work.reads.push(read);
     }
 
     fn poll_answers(&mut self, context: &Context<'_>) -> Poll<Option<Result<Answers, Status>>> {

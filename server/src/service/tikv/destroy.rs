@@ -34,7 +34,7 @@ pub(super) async fn destroy(
                 .to_owned(),
         );
     }
-    caller.check_write(NAME, false, &mut TxnCommand::DeleteRange(range.clone()).into())?;
+    caller.check_write(NAME, None, &mut TxnCommand::DeleteRange(range.clone()).into())?;
     encode_range(&mut range);
     let range = range.intersection(&gate.key_mode.txn_range().unwrap_or_default());
     let client = state.client.get().await.map_err(|error| error.to_string())?;

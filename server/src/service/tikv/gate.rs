@@ -32,14 +32,14 @@ pub(crate) struct Gate {
 }
 
 impl Gate {
-    /// Converts a write for the store. `command` learns whether the write has a session.
+    /// Converts a write for the store. `command` gets the holder of the write's session, if it has one.
     pub(crate) fn write(
         self,
         context: Option<kvrpcpb::Context>,
-        command: impl FnOnce(bool) -> Result<Command, String>,
+        command: impl FnOnce(Option<u32>) -> Result<Command, String>,
     ) -> Result<(RequestContext, Request), Refusal> {
         let context = self.context(context)?;
-        let mut command = command(context.session.is_some()).map_err(Refusal::text)?;
+        let mut command = command(context.session.map(|stamp| stamp.holder)).map_err(Refusal::text)?;
         let is_txn = command.txn().is_some();
         self.check_kind(is_txn).map_err(Refusal::text)?;
         command.change_keys(|key| self.check_length(key, is_txn), |_| {})?;

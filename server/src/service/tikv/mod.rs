@@ -14,16 +14,16 @@ mod sink;
 mod split;
 mod unsupported;
 
-use std::{sync::Arc, time::Instant};
+use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use metrics::counter;
 use proto::{kvrpcpb as wire, tikvpb};
-use store::{Account, Proposal, ReadRequest, Responder};
+use store::{Account, Proposal, ReadRequest};
 use telemetry::names;
 use tokio::sync::oneshot;
 use tonic::{Code, Request, Response, Status, Streaming, metadata::MetadataMap};
-use types::{Answer, Query, Token};
+use types::{Answer, Outcome, Query, Token};
 
 use self::{
     batch::BatchStream,
@@ -39,8 +39,9 @@ use self::{
 };
 use crate::{
     access::{Caller, Change, audited},
+    callers::Waiting,
     listener::{Admitted, ConnectionMemory, HeldBytes, PendingRequests, Unbuffered},
-    service::deadline::{responder, timeout_of},
+    service::deadline::timeout_of,
     service::status::Reply,
     state::{Phase, Running, State, not_begun},
     stats::requests::Method,
@@ -80,27 +81,35 @@ impl Tikv {
     async fn write<W: Write>(&self, request: Request<W>) -> Reply<W::Response> {
         let (running, gate, _pending) = self.begin(&request)?;
         counter!(names::SERVER_REQUESTS, "method" => W::NAME).increment(1);
-        let (caller, arrived) = (Caller::of(&request), Instant::now());
+        let (caller, arrived) = (Caller::of(&request), self.state.callers.on_arrival());
         let mut request = request.into_inner();
         let view = caller.region_view(&running.store, gate.key_mode);
         let context = view.real_context(request.take_context());
         let wants_token = wants_token(context.as_ref());
         let sign = gate.signer(wants_token);
-        let (context, request) = match gate
-            .write(context, |has_session| caller.permit_write(W::NAME, has_session, request.command()))
-        {
-            Ok(taken) => taken,
-            Err(refusal) => return Ok(Response::new(W::Response::refused(refusal))),
-        };
+        let (context, request) =
+            match gate.write(context, |holder| caller.permit_write(W::NAME, holder, request.command())) {
+                Ok(taken) => taken,
+                Err(refusal) => return Ok(Response::new(W::Response::refused(refusal))),
+            };
         let (region_id, failure_of) = (context.region_id, gate.failure_of(&request.command));
-        let (responder, receiver) = responder();
+        let (share, (sender, receiver)) = (caller.share(&self.state.callers), oneshot::channel());
+        let ticket = match share.admit(W::METHOD, region_id, request.command.size_bytes(), arrived) {
+            Ok(ticket) => ticket,
+            Err(wait) => return Ok(Response::new(W::Response::refused(Refusal::over_quota(wait)))),
+        };
+        let (delay, answer) =
+            (ticket.delay(), |to: oneshot::Sender<_>, result, token, _| drop(to.send((result, token))));
+        let responder = ticket.responder(sender, oneshot::Sender::is_closed, Outcome::shown_bytes, answer);
         let passed =
             guards::pass(&self.state, &running.store, gate.client, Proposal { context, request, responder });
-        passed.into_iter().for_each(|proposal| running.store.submit(vec![proposal]));
+        passed.into_iter().for_each(|proposal| match delay {
+            Some(cost) => share.delay(&running.store, Waiting::Write(proposal), cost, arrived),
+            None => running.store.submit(vec![proposal]),
+        });
         let (result, token) = receiver.await.map_err(|_| Status::unavailable("the store is stopping"))?;
         failure_of(&result).map_or(Ok(()), Err)?;
         let result = result
-            .inspect(|_| W::METHOD.record(arrived))
             .map(|outcome| for_client(outcome, caller.ranges()))
             .map_err(|error| Refusal::of(view.show_error(error), region_id));
         Ok(Response::new(written::<W>(result, sign(token))))
@@ -114,7 +123,7 @@ impl Tikv {
         let (running, gate, _pending) = self.begin(&request)?;
         counter!(names::SERVER_REQUESTS, "method" => R::NAME).increment(1);
         let mut held = memory_of(&request).hold(Account::Answers);
-        let (caller, arrived) = (Caller::of(&request), Instant::now());
+        let (caller, arrived) = (Caller::of(&request), self.state.callers.on_arrival());
         let mut request = request.into_inner();
         let view = caller.region_view(&running.store, gate.key_mode);
         let context = view.real_context(request.take_context());
@@ -139,16 +148,24 @@ impl Tikv {
             Ok(taken) => taken,
             Err(refusal) => return refuse(refusal).map(Response::new),
         };
-        let region_id = context.region_id;
+        let (region_id, share) = (context.region_id, caller.share(&self.state.callers));
+        let ticket = match share.admit(R::METHOD, region_id, 0, arrived) {
+            Ok(ticket) => ticket,
+            Err(wait) => return refuse(Refusal::over_quota(wait)).map(Response::new),
+        };
         // Java's client goes on at the region's end as its cache has it after the answer, so it needs the refusal.
         let scan = if let Query::Scan(scan) = &query { ignores_errors.then(|| scan.clone()) } else { None };
-        let (sender, receiver) = oneshot::channel();
-        let answer = move |sender: oneshot::Sender<_>, result, token: Option<Token>| {
+        let ((sender, receiver), delay) = (oneshot::channel(), ticket.delay());
+        let answer = move |sender: oneshot::Sender<_>, result, token: Option<Token>, _| {
             let result = keep(result, &mut held);
             drop(sender.send((result, token, held)));
         };
-        let responder = Responder::for_client(sender, oneshot::Sender::is_closed, answer);
-        running.store.read(vec![ReadRequest { context, query, responder }]);
+        let responder = ticket.responder(sender, oneshot::Sender::is_closed, answer_bytes, answer);
+        let read = ReadRequest { context, query, responder };
+        match delay {
+            Some(cost) => share.delay(&running.store, Waiting::Read(read), cost, arrived),
+            None => running.store.read(vec![read]),
+        }
         let (result, token, mut held) =
             receiver.await.map_err(|_| Status::unavailable("the store is stopping"))?;
         let result = match (result, scan) {
@@ -162,7 +179,6 @@ impl Tikv {
                 if let Answer::Pairs(pairs) = &mut answer {
                     pairs.truncate(pairs_max);
                 }
-                R::METHOD.record(arrived);
                 answered::<R>(Ok(answer_for_client(gate.answer(answer), caller.ranges())), sign(token))
             }
             Err(error) => refuse(Refusal::of(view.show_error(error), region_id))?,

@@ -40,6 +40,15 @@ impl Refusal {
         Refusal::Region(Box::new(answer))
     }
 
+    /// Refuses a request of a caller that is above its quota. Clients back off as from an overload, but it counts as none.
+    pub(crate) fn over_quota(retry_after: Duration) -> Refusal {
+        counter!(names::SERVER_REFUSED, "error" => "quota").increment(1);
+        let error = Error::Busy { reason: "this client is above its quota", retry_after };
+        let mut answer = errorpb::Error { message: error.to_string(), ..errorpb::Error::default() };
+        fill(&mut answer, error, RegionId(0));
+        Refusal::Region(Box::new(answer))
+    }
+
     /// Refuses a malformed request.
     pub(crate) fn text(text: impl Into<String>) -> Refusal {
         counter!(names::SERVER_REFUSED, "error" => "invalid").increment(1);

@@ -75,6 +75,7 @@ fn refusal_of(running: &Running, error: Error, region_id: RegionId) -> Refusal {
         Error::Invalid(_) => Refusal::text(message),
         Error::NotLeader { .. }
         | Error::Unavailable { .. }
+        | Error::Unready { .. }
         | Error::StoreNotFound(_)
         | Error::StoreRemoved(_)
         | Error::Changing { .. }

@@ -217,7 +217,7 @@ impl Agent {
     pub(super) fn on_placement_leader_answer(&mut self, id: u64, result: Result<LeaderAnswer>) {
         let Some(mut pending_call) = self.pending_calls.remove(&id) else { return };
         let result = match (result, &mut pending_call.job) {
-            (Err(error @ (Error::Busy { .. } | Error::Unavailable { .. })), _) => {
+            (Err(error @ (Error::Busy { .. } | Error::Unavailable { .. } | Error::Unready { .. })), _) => {
                 pending_call.timing.pause_for(self.now, self.call_backoff.on_refused(self.now), Some(error));
                 self.pending_calls.insert(id, pending_call);
                 return;

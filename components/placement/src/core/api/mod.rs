@@ -240,6 +240,9 @@ pub enum Error {
     /// No store answered within the deadline. A registration or an allocation may have happened: repeat it.
     #[error("placement is not available: {reason}")]
     Unavailable { reason: String },
+    /// A replica of the region is down, behind or cut off. The caller may repeat the request.
+    #[error("{reason}")]
+    Unready { region_id: RegionId, reason: String },
     /// Placement cannot take the request now. The caller may repeat it.
     #[error("placement is busy: {reason}")]
     Busy { reason: String },

@@ -379,7 +379,10 @@ pub struct ChangeSettings {
     /// The time in which the replicas of all regions are compared once; zero: never.
     pub scrub_every: Option<Duration>,
     /// The new rights of a certificate's name.
-    pub grant: Option<(String, Rights)>,
+    pub grant: Option<Box<(String, Rights)>>,
+    pub quota: Option<Box<types::Quota>>,
+    /// Empty: each store uses the filter of its configuration.
+    pub log_filter: Option<String>,
     /// Placement refuses the change if the settings have another revision.
     pub expected_revision: Option<u64>,
     pub author: String,

@@ -50,7 +50,7 @@ proto::messages! {
         merge_after as merge_after_millis, leader_zones, grant, new_keyspace, expected_revision, author,
         backup_max_age as backup_max_age_millis, last_backup, begun_restore, ended_restore, seen_restore_revision,
         version_life as version_life_millis, voter_count, balance_by, scrub_every as scrub_every_millis,
-        feeds, change_life as change_life_millis,
+        feeds, change_life as change_life_millis, quota, log_filter,
     }
     MoveSafePoints => wire::MoveSafePoints { txn, gc, service, service_ts, service_life as service_life_millis }
     ReportWait => wire::ReportWait { waiter, holder, key, is_over }
@@ -204,6 +204,9 @@ fn error_to(error: api::Error) -> wire::Error {
             wire::Error { leader_store_id: hint.into_wire(), ..of(Kind::NotLeader, 0) }
         }
         api::Error::Unavailable { reason } => wire::Error { message: reason, ..of(Kind::Unavailable, 0) },
+        api::Error::Unready { region_id, .. } => {
+            wire::Error { region_id: region_id.0, ..of(Kind::Unavailable, 0) }
+        }
         api::Error::Busy { reason } => wire::Error { message: reason, ..of(Kind::Busy, 0) },
         api::Error::Invalid(reason) => wire::Error { message: reason, ..of(Kind::Invalid, 0) },
         api::Error::StoreNotFound(id) => of(Kind::StoreNotFound, id.0),
@@ -242,7 +245,8 @@ fn error_from(error: wire::Error) -> Result<api::Error> {
             operation_id: error.subject_id,
             stage: reason,
         },
-        Kind::Unavailable => api::Error::Unavailable { reason },
+        Kind::Unavailable if error.region_id == 0 => api::Error::Unavailable { reason },
+        Kind::Unavailable => api::Error::Unready { region_id: RegionId(error.region_id), reason },
         Kind::Unspecified => return Err(unknown("Error", "kind", error.kind)),
     })
 }

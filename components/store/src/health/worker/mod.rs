@@ -212,7 +212,7 @@ impl Liveness {
     fn suspect(&mut self, now: Instant, id: StoreId) {
         let Some(store) = self.stores.get_mut(&id) else { return };
         if !store.is_suspected() {
-            tracing::info!(name: telemetry::EVENT, store = id.0, "store {id} is suspected to be down");
+            tracing::warn!(store = id.0, "store {id} is suspected to be down");
         }
         store.suspect(now);
         self.tell(now, id);

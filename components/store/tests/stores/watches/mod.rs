@@ -154,7 +154,7 @@ fn a_watch_gets_effects_and_not_requests() {
     for (sequence, command) in
         [(1, put("q", "2")), (1, put("q", "2")), (2, everything.clone()), (2, everything)]
     {
-        let stamp = SessionStamp { client_id, sequence, low_water_mark: 1, is_part: false };
+        let stamp = SessionStamp { client_id, sequence, low_water_mark: 1, is_part: false, holder: 0 };
         let request = types::Request { session: Some(stamp), ..command.into() };
         let pending = cluster.start_request(
             STORES[1],

@@ -129,7 +129,7 @@ impl Agent {
                 *hint = other.filter(|other| *other != from);
                 timing.redirect(now, hint.is_some(), CALL_RETRY_AFTER, Some(no_leader(request.region_id)));
             }
-            Error::Unavailable { .. } => {
+            Error::Unavailable { .. } | Error::Unready { .. } => {
                 (*hint, *is_uncertain) = (None, true);
                 timing.pause(now, Some(error));
             }
@@ -160,7 +160,7 @@ impl Agent {
 }
 
 fn no_leader(region_id: RegionId) -> Error {
-    Error::Unavailable { reason: format!("region {region_id} has no leader now") }
+    Error::Unready { region_id, reason: format!("region {region_id} has no leader now") }
 }
 
 #[cfg(test)]

@@ -72,7 +72,7 @@ impl Cluster {
                 if self.reported.is_suspected(*id) {
                     // The agent repeats the request, so a store that has just returned gets the region.
                     let reason = format!("store {id} is suspected to be down: it cannot become leader");
-                    return Err(Error::Unavailable { reason });
+                    return Err(Error::Unready { region_id: region.id, reason });
                 }
                 return Ok((region, Goal::Leader(*id)));
             }
@@ -148,5 +148,9 @@ impl Cluster {
 /// or catch up.
 pub(crate) fn refusal(region: &Region, objection: Objection) -> Error {
     let reason = format!("region {} cannot change: {objection}", region.id);
-    if objection == Objection::Disputed { Error::Invalid(reason) } else { Error::Unavailable { reason } }
+    if objection == Objection::Disputed {
+        Error::Invalid(reason)
+    } else {
+        Error::Unready { region_id: region.id, reason }
+    }
 }

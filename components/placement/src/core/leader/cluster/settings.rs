@@ -18,6 +18,8 @@ use crate::core::{
     },
 };
 
+const NEEDS_FINALIZE: &str = "this needs cluster version 5: run `sheaf upgrade finalize`";
+
 impl Cluster {
     pub(crate) fn check_settings(&self, request: &ChangeSettings) -> Result<(), Error> {
         let refusal = "the replicas of an unresponsive store cannot be replaced";
@@ -77,8 +79,13 @@ pub(crate) fn changed(
     fn set<T: PartialEq>(setting: &mut T, value: Option<T>) -> bool {
         value.is_some_and(|value| std::mem::replace(setting, value) != *setting)
     }
+    if (request.quota.is_some() || request.log_filter.is_some()) && !old.cluster_version.has(Feature::Quotas)
+    {
+        return Err(Error::Invalid(NEEDS_FINALIZE.to_owned()));
+    }
     let mut new = old.clone();
-    new.grants.extend(request.grant.clone());
+    new.grants.extend(request.grant.as_deref().cloned());
+    request.quota.iter().for_each(|quota| quota.clone().change_in(&mut new.quotas));
     set(&mut new.last_backup, request.last_backup.as_deref().cloned().map(Some));
     record_restore(&mut new, &request)?;
     request.new_keyspace.map_or(Ok(()), |keyspace| new.add_keyspace(keyspace)).map_err(Error::Invalid)?;
@@ -93,6 +100,7 @@ pub(crate) fn changed(
     }
     let changes = [
         ("change_life", set(&mut new.change_life, request.change_life.map(Some))),
+        ("log_filter", set(&mut new.log_filter, request.log_filter)),
         ("balancing", set(&mut new.is_balancing, request.is_balancing)),
         ("replace_after", set(&mut new.replace_after, request.replace_after)),
         ("session_life", set(&mut new.session_life, request.session_life)),
@@ -114,13 +122,14 @@ pub(crate) fn changed(
             "another change of the settings came first: look at them, and retry".to_owned(),
         ));
     }
-    if let Some((name, rights)) = &request.grant {
+    if let Some((name, rights)) = request.grant.as_deref() {
         check_author(old, &request.author, name, rights)?;
     }
     let sizes = new.grants.iter().map(|(name, rights)| name.len() + rights.prefixes.concat().len());
-    if sizes.sum::<usize>() > GRANTS_BYTES_MAX {
+    let quota_sizes = new.quotas.iter().map(|quota| quota.name.len() + 2 * size_of::<u64>());
+    if sizes.chain(quota_sizes).sum::<usize>() > GRANTS_BYTES_MAX {
         return Err(Error::Invalid(format!(
-            "names and prefixes of roles take at most {GRANTS_BYTES_MAX} bytes: name roles in certificates"
+            "the names and prefixes of roles and quotas take at most {GRANTS_BYTES_MAX} bytes: name roles in certificates"
         )));
     }
     new.revision += 1;
@@ -136,7 +145,7 @@ fn record_restore(settings: &mut ClusterSettings, request: &ChangeSettings) -> R
     let (mut restores, begun) = (settings.restores(), request.begun_restore.as_deref().cloned());
     let has_stage = begun.as_ref().is_some_and(|open| open.stage != types::RestoreStage::Writing);
     if has_stage && !settings.cluster_version.has(Feature::ClosedRanges) {
-        return refused("this needs cluster version 5: run `sheaf upgrade finalize`");
+        return refused(NEEDS_FINALIZE);
     }
     match request.seen_restore_revision {
         Some(seen) => {
@@ -203,9 +212,29 @@ mod tests {
         name: &str,
         expected_revision: Option<u64>,
     ) -> Result<ClusterSettings, Error> {
-        let (grant, author) = (Some((name.to_owned(), Rights::default())), author.to_owned());
+        let (grant, author) = (Some(Box::new((name.to_owned(), Rights::default()))), author.to_owned());
         let request = ChangeSettings { grant, expected_revision, author, ..ChangeSettings::default() };
         changed(settings, request, WallTime(1))
+    }
+
+    #[test]
+    fn a_quota_needs_version_5_and_keeps_the_limits_and_rights_that_it_does_not_name() -> Result<(), Error> {
+        let quota = |requests_per_second, bytes_per_second| types::Quota {
+            name: "shop".to_owned(),
+            requests_per_second,
+            bytes_per_second,
+        };
+        let limit = |old: &ClusterSettings, rate, bytes| {
+            let request = ChangeSettings { quota: Some(Box::new(quota(rate, bytes))), ..Default::default() };
+            changed(old, request, WallTime(1))
+        };
+        assert!(limit(&ClusterSettings::default(), Some(5), None).is_err());
+        let new = ClusterSettings { cluster_version: Feature::Quotas.since(), ..ClusterSettings::default() };
+        let both = limit(&limit(&new, Some(5), None)?, None, Some(9))?;
+        assert_eq!((&both.quotas[..], both.grants.len()), (&[quota(Some(5), Some(9))][..], 0));
+        assert_eq!(limit(&both, Some(0), None)?.quotas, [quota(None, Some(9))]);
+        assert_eq!(limit(&both, Some(0), Some(0))?.quotas, []);
+        Ok(())
     }
 
     #[test]

@@ -105,7 +105,10 @@ fn check_steady(cluster: &Cluster, region: &Region, pin: &Pin) -> Result<()> {
         cluster.check_free(region)?;
     }
     if pin.kind == PinKind::Leader && pin.store_id.is_none() {
-        return Err(Error::Unavailable { reason: format!("region {} has no leader now", region.id) });
+        return Err(Error::Unready {
+            region_id: region.id,
+            reason: format!("region {} has no leader now", region.id),
+        });
     }
     Ok(())
 }
