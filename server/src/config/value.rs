@@ -69,14 +69,16 @@ pub(crate) fn labels(text: &str) -> Result<Vec<(String, String)>, String> {
 /// other word for the name of a module, and silence all other modules.
 pub(crate) fn log_filter(text: &str) -> Result<String, String> {
     const LEVELS: [&str; 6] = ["error", "warn", "info", "debug", "trace", "off"];
-    for directive in text.split(',').map(str::trim) {
+    let directives = Vec::from_iter(text.split(',').map(str::trim));
+    for &directive in &directives {
         let level = directive.rsplit_once('=').map_or(directive, |(_, level)| level);
         if !LEVELS.contains(&level.to_lowercase().as_str()) {
             return Err(format!("{level:?} is not a level; there are {}", LEVELS.join(", ")));
         }
     }
-    telemetry::LogFilter::check(text).map_err(|error| error.to_string())?;
-    Ok(text.to_owned())
+    let filter = directives.join(",");
+    telemetry::LogFilter::check(&filter).map_err(|error| error.to_string())?;
+    Ok(filter)
 }
 
 #[cfg(test)]
@@ -120,7 +122,7 @@ mod tests {
     #[test]
     fn a_log_filter_names_levels_that_exist() {
         for right in ["info", "WARN", "warn,store=debug", "info, store::apply=off"] {
-            assert_eq!(log_filter(right), Ok(right.to_owned()));
+            assert_eq!(log_filter(right), Ok(right.replace(' ', "")));
         }
         for wrong in ["verbose", "store", "info,store=all", ""] {
             assert!(log_filter(wrong).is_err_and(|reason| reason.contains("error, warn, info")), "{wrong}");

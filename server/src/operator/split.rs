@@ -40,9 +40,12 @@ pub(crate) async fn split(
         state.operations.lock().note_split(split.clone());
         let parent_id = request.region_id;
         // A split needs no placement leader, so the region is at fault, or the reason says what else.
-        let mut result = running.call(request).await.map_err(|error| match error {
-            Error::Unavailable { reason } => Error::Unready { region_id: parent_id, reason },
-            other => other,
+        let mut result = running.call(request).await.map_err(|error| {
+            if let Error::Unavailable { reason } = error {
+                Error::Unready { region_id: parent_id, reason }
+            } else {
+                error
+            }
         });
         match &result {
             Ok(_) => split.end(Some(OperationState::Done), ""),

@@ -591,7 +591,7 @@ impl admin_server::Admin for Admin {
             call.store.iter().map(|row| format!("the store at {}", row.address)).collect()
         });
         let row = request.store.ok_or_else(|| invalid("no store address is given"))?;
-        let record = StoreRecord::try_from(row).map_err(|error| invalid(error))?;
+        let record = StoreRecord::try_from(row).map_err(invalid)?;
 
         let record = StoreRecord {
             certificate_name: caller.certificate().map(|own| own.name.clone()).unwrap_or_default(),

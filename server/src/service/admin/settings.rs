@@ -22,14 +22,14 @@ pub(crate) async fn checked(
     change: wire::ChangeSettings,
 ) -> Result<ChangeSettings, Status> {
     let change = wire::ChangeSettings { author: caller.name().to_owned(), ..change };
-    let mut change = ChangeSettings::try_from(change).map_err(|error| invalid(error))?;
-    if let Some(filter) = change.log_filter.as_ref().filter(|filter| !filter.is_empty()) {
+    let mut change = ChangeSettings::try_from(change).map_err(invalid)?;
+    if let Some(filter) = change.log_filter.as_mut().filter(|filter| !filter.is_empty()) {
         if filter.len() > LOG_FILTER_BYTES_MAX || filter.contains(input::is_control) {
             return Err(invalid(format!(
                 "a log filter has at most {LOG_FILTER_BYTES_MAX} bytes, and no control character"
             )));
         }
-        log_filter(filter).map_err(invalid)?;
+        *filter = log_filter(filter).map_err(invalid)?;
     }
     if change.quota.as_ref().is_some_and(|it| {
         it.name.is_empty() || it.name.starts_with("serial:") || it.name.contains(input::is_control)
