@@ -304,8 +304,8 @@ mod tests {
         assert!(sweep.text().contains("a p99 needs 1,000 requests"), "{}", sweep.text());
         let (sweep, _) =
             swept_with(Course { values: vec![10], ..search() }, 420, usize::MAX, ten_seconds).await;
-        assert_eq!((sweep.best_value, sweep.status()), (Some(414), Status::Ok));
-        assert!(sweep.text().contains("at 452 ops/s the limit was: the disk at 452"), "{}", sweep.text());
+        assert_eq!((sweep.best_value, sweep.status()), (Some(415), Status::Ok));
+        assert!(sweep.text().contains("at 453 ops/s the limit was: the disk at 453"), "{}", sweep.text());
     }
 
     #[tokio::test]

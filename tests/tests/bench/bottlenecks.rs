@@ -62,16 +62,16 @@ async fn too_little_cpu() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_client_that_may_not_read_metrics_asks_once_and_says_so() -> Result<()> {
+async fn a_client_that_may_not_read_metrics_stops_asking_and_says_so() -> Result<()> {
     let cluster = Cluster::start(Options { stores: 1, has_tls: true, ..Options::default() }).await?;
     cluster.cert("client client")?;
     let bench = "bench put --keys 10 --rate 20 --warmup 0s --duration 9s --quiet --allow-debug";
     ensure!(cluster.sheaf_as("client", bench, 0).await?.output.contains("may not read the stores' metrics"));
     let audit = cluster.json("events --audit", 0).await?;
-    // One question tells the system, and the other one asks for the first sample.
+    // It asks for the system when it names its target and when it connects, and then for the first of its five samples.
     assert_eq!(
         items(&audit["events"]).iter().filter(|it| it.to_string().contains("/metrics")).count(),
-        2,
+        3,
         "{audit}"
     );
     Ok(())

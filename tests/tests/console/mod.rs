@@ -38,7 +38,9 @@ const FLAWS: &str = r#"(() => {
 impl Browser {
     /// Opens the console of the first store.
     async fn at_console(cluster: &Cluster) -> Result<Browser> {
-        Browser::open(&format!("http://{}/", cluster.addresses()[0])).await
+        let mut browser = Browser::open(&format!("http://{}/", cluster.addresses()[0])).await?;
+        // Until the page is there, a new address would go to the blank one before it.
+        browser.shows("#verdict", "").await.map(|()| browser)
     }
 
     async fn go_to(&mut self, hash: &str) -> Result<()> {

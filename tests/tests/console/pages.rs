@@ -79,9 +79,9 @@ async fn each_page_has_an_address_names_its_commands_and_needs_no_majority() -> 
         ensure!(printed.contains(words), "{hash}: {printed}");
         browser.look(name).await?;
     }
-    browser.shows("#scrub", "1 of 1 region").await?;
 
     for (hash, words) in [
+        ("#/maintenance", "1 of 1 region"),
         ("#/store/99", "there is no store 99"),
         ("#/region/0", "there is no region 0"),
         ("#/region/x", "There is no such page"),
