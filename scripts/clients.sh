@@ -15,6 +15,7 @@ fi
     newest=(-modfile newest.mod -tags recent)
     go build -o "$folder/go-client" .
     go build -o "$folder/go-txn" ./txn
+    go build -o "$folder/go-heir" ./heir
     go build "${newest[@]}" -o "$folder/go-pd" ./pd
     go build "${newest[@]}" -o "$folder/go-client-newest" .
     go build "${newest[@]}" -o "$folder/go-txn-newest" ./txn

@@ -6,10 +6,8 @@ use anyhow::{Context, Result, anyhow, bail, ensure};
 use bytes::Bytes;
 use client::{Client, Credentials, KeyRange, Options, PeerIdentity, Region, core::RetryPolicy};
 use ctl::{Code, Failure, Moment};
-use net::address_of;
 use proto::pdpb::{
-    GetAllStoresRequest, GetMembersRequest, GetStoreRequest, RequestHeader, ScatterRegionRequest,
-    pd_client::PdClient,
+    GetAllStoresRequest, GetStoreRequest, RequestHeader, ScatterRegionRequest, pd_client::PdClient,
 };
 use tokio::time::timeout;
 
@@ -247,8 +245,11 @@ async fn look(description: &Description, seeds: &[String], credentials: &Credent
         System::Sheaf | System::Tikv => {
             let retry = RetryPolicy { has_sessions: retry.has_sessions && system == System::Sheaf, ..retry };
             let options = Options { retry, streams_per_store, credentials: credentials.clone() };
-            let leader =
-                if system == System::Tikv { Some(find_pd_leader(seeds, credentials).await?) } else { None };
+            let leader = if system == System::Tikv {
+                Some(ctl::Context::new(seeds, credentials)?.pd_leader().await?)
+            } else {
+                None
+            };
             let seeds: Vec<_> = leader.iter().chain(seeds).collect();
             let client = Client::connect_with(&seeds, options).await?;
             let stores = list_stores(&client, credentials).await?;
@@ -269,22 +270,6 @@ async fn look(description: &Description, seeds: &[String], credentials: &Credent
         }
     };
     Ok(Cluster { system, driver, credentials: credentials.clone(), stores, spawned: None })
-}
-
-/// Returns the address of PD's leader. Any store of Sheaf answers for placement, but the other members of PD refuse.
-async fn find_pd_leader(seeds: &[String], credentials: &Credentials) -> Result<String> {
-    for address in seeds {
-        let mut pd = PdClient::new(credentials.channel(address).map_err(|reason| anyhow!(reason))?);
-        let Ok(Ok(answer)) = timeout(SCRAPE_TIMEOUT, pd.get_members(GetMembersRequest::default())).await
-        else {
-            continue;
-        };
-        if let Some(url) = answer.into_inner().leader.and_then(|leader| leader.client_urls.into_iter().next())
-        {
-            return Ok(address_of(&url).to_owned());
-        }
-    }
-    bail!("no member of PD names a leader")
 }
 
 /// Asks placement, or PD, for the stores that are not removed.

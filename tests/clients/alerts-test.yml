@@ -18,7 +18,9 @@ tests:
       - { series: 'up{job="sheaf",instance="well"}', values: 1+0x30 }
       - { series: 'up{job="sheaf",instance="ill"}', values: 0+0x30 }
       - { series: 'sheaf_backup_lag_seconds{job="sheaf",instance="well"}', values: 35+0x30 }
+      - { series: 'sheaf_standby_lag_seconds{job="sheaf",instance="well"}', values: 35+0x30 }
       - { series: 'sheaf_backup_lag_seconds{job="sheaf",instance="ill"}', values: 35+60x30 }
+      - { series: 'sheaf_standby_lag_seconds{job="sheaf",instance="ill"}', values: 35+60x30 }
       - { series: 'sheaf_backup_overdue{job="sheaf",instance="well"}', values: 0+0x30 }
       - { series: 'sheaf_backup_overdue{job="sheaf",instance="ill"}', values: 1+0x30 }
       - { series: 'sheaf_txn_safe_point_lag_seconds{job="sheaf",instance="well"}', values: 0+0x30 }
@@ -158,6 +160,11 @@ tests:
         exp_alerts:
           - exp_labels: { job: sheaf, severity: warning, code: backup-lag }
             exp_annotations: { summary: "The continuous backup is behind: sheaf explain backup-lag" }
+      - alertname: SheafStandbyLag
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: { job: sheaf, severity: warning, code: standby-lag }
+            exp_annotations: { summary: "The standby is behind: sheaf explain standby-lag" }
       - alertname: SheafRestoreOpen
         eval_time: 20m
         exp_alerts:

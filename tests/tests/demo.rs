@@ -193,3 +193,15 @@ async fn the_guide_leads_through_a_write_a_kill_a_split_a_heal_and_a_move() -> R
     println!("the walk took {:?}", began.elapsed());
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_store_for_tests_is_empty_and_ready_when_it_prints_its_address() -> Result<()> {
+    let folder = TempDir::new()?;
+    let mut demo = demo(folder.path(), &["--for-tests", "--keys", "txn"])?;
+    let client = client::Client::connect(&[read_to(&mut demo, "").await?.trim()]).await?;
+    client.put("a", "1").await?;
+    ensure!(client.is_transactional() && client.scan_keys(client::KeyRange::ALL, 9).await? == ["a"]);
+    kill_process(crate::commands::pid_of(&demo)?, Signal::TERM)?;
+    ends_well(&mut demo).await?;
+    assert_nothing_is_left(folder.path())
+}

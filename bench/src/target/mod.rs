@@ -1,7 +1,5 @@
 //! The receiver of the load.
 
-mod etcd;
-
 use std::rc::Rc;
 
 use client::{
@@ -9,7 +7,7 @@ use client::{
     core::{Reply, Work},
 };
 
-pub(crate) use self::etcd::Etcd;
+pub(crate) use ctl::Etcd;
 
 /// Something that carries out requests.
 pub(crate) trait Target: 'static {

@@ -69,6 +69,15 @@ pub enum Error {
     RestoreOpen(Box<OpenRestore>),
     #[error("another command has begun, taken over or ended a restore")]
     RestoreChanged,
+    #[error("the cluster is no standby")]
+    NoStandby,
+    #[error(
+        "the standby's keys are of no single time: it is being filled, or the repository lacks changes of which it has a part"
+    )]
+    StandbyIncomplete,
+    /// The key in the backup.
+    #[error("a key would be too long under the new prefix")]
+    NotRelocated(Bytes),
     /// The first key of a range that should have none.
     #[error("the cluster has keys in the range")]
     NotEmpty(Bytes),

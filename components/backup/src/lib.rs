@@ -11,7 +11,7 @@
 //! simulator polls the same code under its faults. The crate must not know sockets, files, clocks, or the inside of a store.
 //!
 //! Start reading at `cut/mod.rs`, then `repository/mod.rs`, `create.rs` and `restore/mod.rs`. `changes/mod.rs` adds the
-//! continuous backup.
+//! continuous backup, and `standby.rs` a cluster that follows it.
 
 mod changes;
 mod create;
@@ -24,6 +24,7 @@ mod progress;
 mod prune;
 mod repository;
 mod restore;
+mod standby;
 mod verify;
 
 pub use self::{
@@ -55,6 +56,8 @@ pub use self::{
         Restore, RestoreOptions, abandon,
         copy::Restored,
         facts::{Facts, Tally},
+        relocation::Relocation,
     },
+    standby::{Follower, StandbyEvent, finish_promotion},
     verify::{Corruption, Verified},
 };

@@ -109,6 +109,14 @@ pub(crate) const BASE_PAUSE: Duration = Duration::from_secs(10);
 /// The interval at which it checks that its changes still follow a backup. That lists the chunks, and the changes since the newest backup.
 pub(crate) const BASE_CHECK_INTERVAL: Duration = Duration::from_mins(15);
 
+/// The interval at which a standby looks for new segments, and that at which it looks for a backup behind a gap.
+pub(crate) const STANDBY_PAUSE: Duration = Duration::from_secs(1);
+pub(crate) const STANDBY_GAP_PAUSE: Duration = Duration::from_secs(5);
+
+/// The stored bytes of the segments that a standby applies together, and the bytes of each of its writes.
+pub(crate) const STANDBY_STEP_BYTES: u64 = 32 << 20;
+pub(crate) const STANDBY_BATCH_BYTES: u64 = 1 << 20;
+
 /// The memory for the changes that a restore folds at a time. With more changed keys, it reads all segments several times.
 pub(crate) const FOLD_BYTES_MAX: usize = 512 << 20;
 

@@ -10,6 +10,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use futures::FutureExt;
 use types::{
     BackupPeer, BackupRead, CutReport, CutStep, Epoch, Index, Instant, KeyRange, LogEnd, LogPosition,
     OpenRestore, Page, Pair, PeerId, PeerIdentity, PeerRole, Region, RegionId, RegionRoute, Restores,
@@ -29,7 +30,7 @@ pub type Pairs = BTreeMap<Bytes, StoredPair>;
 pub struct MemObjects(pub Rc<RefCell<BTreeMap<String, Bytes>>>);
 
 /// A cluster of one store with one region. Each request yields once, likewise.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub struct MemCluster {
     pub pairs: RefCell<Pairs>,
     pub snapshots: RefCell<BTreeMap<u64, (Index, Pairs)>>,
@@ -230,7 +231,17 @@ impl Target for MemCluster {
         self.change(restore.owner, |pairs| pairs.extend(stored)).await
     }
 
+    async fn remove(&self, restore: &OpenRestore, keys: Vec<Bytes>) -> Result<()> {
+        self.change(restore.owner, |pairs| keys.iter().for_each(|key| drop(pairs.remove(key)))).await
+    }
+
     async fn delete(&self, restore: &OpenRestore, range: KeyRange) -> Result<()> {
         self.change(restore.owner, |pairs| pairs.retain(|key, _| !range.contains_key(key))).await
     }
+}
+
+/// Polls a future at most this often, and then drops it, as a kill would.
+pub fn run_for<T>(poll_count: u64, future: impl Future<Output = T>) -> Option<T> {
+    let mut future = Box::pin(future);
+    (0..poll_count).find_map(|_| future.as_mut().now_or_never())
 }

@@ -125,5 +125,7 @@ pub trait Target {
 
     fn put(&self, restore: &OpenRestore, pairs: Vec<Pair>) -> impl Future<Output = Result<()>>;
 
+    fn remove(&self, restore: &OpenRestore, keys: Vec<Bytes>) -> impl Future<Output = Result<()>>;
+
     fn delete(&self, restore: &OpenRestore, range: KeyRange) -> impl Future<Output = Result<()>>;
 }

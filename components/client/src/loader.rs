@@ -5,7 +5,7 @@ use std::sync::Arc;
 use types::{KeyMode, KeyRange, Pair, memcomparable::decode_in_place, txn::Timestamp};
 
 use crate::{
-    Client, Options, Result, TxnOptions, Write,
+    Bytes, Client, Options, Result, TxnOptions, Write,
     core::{
         Reply, Work,
         txn::{self, Cluster, Patience},
@@ -19,6 +19,19 @@ use crate::{
 pub struct Loader(Client);
 
 impl Client {
+    /// Connects like [`Client::connect_without_deadlines`] to TiKV, which has no sessions, and does not tell the form of its keys.
+    /// The first of the addresses that answers must be PD's leader.
+    pub async fn connect_to_tikv(
+        addresses: &[String],
+        mut options: Options,
+        key_mode: KeyMode,
+    ) -> Result<Client> {
+        options.retry.has_sessions = false;
+        let mut driver = Driver::connect_as(addresses, options, key_mode).await?;
+        driver.has_deadlines = false;
+        Ok(Client { driver: Arc::new(driver), session: None })
+    }
+
     /// Returns a client for a bulk load of keys in ascending order. Each of its batch puts should have a few mebibytes, which
     /// stores then write as a file if their range is empty.
     #[must_use]
@@ -59,6 +72,26 @@ impl Loader {
         self.0.begin(Work::BatchPut { pairs })
     }
 
+    /// Returns a loader for keys that lie among others, which stores cannot take as a file.
+    #[must_use]
+    pub fn without_files(&self) -> Loader {
+        let mut driver = self.0.driver.sibling();
+        driver.is_loading = false;
+        Loader(Client { driver: Arc::new(driver), session: None })
+    }
+
+    /// Returns the write that removes these raw keys.
+    #[must_use]
+    pub fn remove(&self, keys: Vec<Bytes>) -> Write {
+        self.0.begin(Work::BatchDelete { keys })
+    }
+
+    /// Deletes keys of transactions, like [`Loader::put_versions`].
+    pub async fn remove_versions(&self, mut keys: Vec<Bytes>) -> Result<Reply> {
+        keys.iter_mut().for_each(decode_in_place);
+        self.commit(Work::BatchDelete { keys }).await
+    }
+
     /// Returns the write that removes every raw key of a range.
     #[must_use]
     pub fn delete(&self, range: KeyRange) -> Write {
@@ -68,8 +101,12 @@ impl Loader {
     /// Sets keys of transactions. It is safe to repeat while nobody else writes them.
     pub async fn put_versions(&self, mut pairs: Vec<Pair>) -> Result<Reply> {
         pairs.iter_mut().for_each(|pair| decode_in_place(&mut pair.key));
+        self.commit(Work::BatchPut { pairs }).await
+    }
+
+    async fn commit(&self, work: Work) -> Result<Reply> {
         let options = TxnOptions { keyspace: None, awaits_cleanup: true, ..TxnOptions::default() };
-        self.0.run_as_transactions(Work::BatchPut { pairs }, options).await
+        self.0.run_as_transactions(work, options).await
     }
 
     /// Removes the versions and locks of a range. A restore first calls [`Loader::end_locks`].

@@ -159,6 +159,15 @@ impl Context {
         self
     }
 
+    /// Returns the address of PD's leader. Any store of Sheaf answers for placement, but the other members of PD refuse.
+    pub async fn pd_leader(&self) -> Result<String> {
+        let question = async |channel| PdClient::new(channel).get_members(GetMembersRequest::default()).await;
+        let leader = self.call(ANSWER_TIMEOUT, "ask for PD's leader", question).await?.leader;
+        let url = leader.and_then(|leader| leader.client_urls.into_iter().next());
+        url.map(|url| net::address_of(&url).to_owned())
+            .ok_or_else(|| Failure::new(Code::Unavailable, "PD has no leader"))
+    }
+
     /// Returns a client for the keys.
     pub(crate) async fn client(&self) -> Result<Client> {
         // The client's error would not tell a refusal from a store that is down.

@@ -266,6 +266,11 @@ const ENTRIES: &[Entry] = &[
         remedy: "Read the key, or repeat the write if that does no harm.",
     },
     Entry {
+        word: "standby-lag",
+        meaning: "The standby has applied no recent changes. Its command has stopped or cannot keep up, the repository has a gap, or the other cluster saves no changes.",
+        remedy: "Read the log: journalctl -u sheaf-standby. If the other cluster is lost: sheaf backup promote REPOSITORY",
+    },
+    Entry {
         word: "unfit",
         meaning: "The store is unfit to lead regions: its disk is full, slow, stuck or corrupt, its links are stuck or slow, it gets no timestamps, it fails repeatedly, its clock is off, it is stopping, or its leaders are drained.",
         remedy: "Look for \"this store hands over the regions that it leads\" in its log, which names the reason.",

@@ -82,6 +82,10 @@ pub fn shell_word(word: &str) -> String {
 }
 
 impl RangeArgs {
+    pub(crate) fn prefix(&self) -> Option<&str> {
+        self.prefix.as_deref()
+    }
+
     /// Returns the range; all keys, if nothing was named.
     pub(crate) fn range(&self, format: KeyFormat) -> Result<KeyRange, String> {
         let parse = |text: &Option<String>| format.parse(text.as_deref().unwrap_or_default());

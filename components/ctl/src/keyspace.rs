@@ -88,6 +88,9 @@ async fn create(changing: &Changing, name: String, id: Option<u32>) -> Result<Co
             similar.name
         )));
     }
+    if cluster.settings.restore.as_ref().is_some_and(|open| open.standby.is_some()) {
+        return Err(refused("a standby gets its keyspaces from the other cluster".to_owned()));
+    }
     let keyspace = Keyspace { id, name: name.clone() };
     cluster.settings.clone().add_keyspace(keyspace.clone()).map_err(refused)?;
     let request = ChangeSettings { new_keyspace: Some(keyspace.into()), ..ChangeSettings::default() };

@@ -25,6 +25,7 @@ mod console;
 mod context;
 mod debug;
 mod escape;
+mod etcd;
 mod events;
 mod explain;
 mod failure;
@@ -75,6 +76,7 @@ pub use self::{
     check::finding_kinds,
     console::{Question, View},
     context::{CERTS_VARIABLE, CLUSTER_ID_VARIABLE, Context, ENDPOINTS_VARIABLE, Endpoints, parse_addresses},
+    etcd::{Etcd, Leader as EtcdLeader},
     failure::{Code, Failure, Result},
     generate::{Verb as Generate, generate},
     identity::check_cluster,
@@ -121,7 +123,7 @@ pub enum Verb {
     /// Create, list and drop feeds: the key ranges whose changes can be watched.
     #[command(subcommand)]
     Feed(feed::Verb),
-    /// Read, write, count, export, import and watch keys.
+    /// Read, write, count, export, import, copy and watch keys.
     #[command(subcommand)]
     Key(key::Verb),
     /// Create and list keyspaces, which keep applications apart.
@@ -133,7 +135,7 @@ pub enum Verb {
     /// List and release the safe points with which services hold back garbage collection.
     #[command(subcommand)]
     SafePoint(safe_point::Verb),
-    /// Take, verify, prune and restore backups.
+    /// Take, verify, prune and restore backups, and promote a standby.
     #[command(subcommand)]
     Backup(backup::Verb),
     /// Make, list and check certificates.

@@ -190,6 +190,21 @@ async fn grant(
     Ok(Code::Done)
 }
 
+/// Returns a quota as backups keep it among their settings.
+pub(crate) fn quota_setting(quota: &Quota) -> (String, String) {
+    let [rate, bandwidth] =
+        [quota.requests_per_second, quota.bytes_per_second].map(Option::unwrap_or_default);
+    (format!("quota of {}", quota.name), format!("--rate {rate} --bandwidth {bandwidth}"))
+}
+
+/// Returns the change that sets such a quota. An empty value removes it.
+pub(crate) fn quota_change(setting: &str, value: &str) -> Option<ChangeSettings> {
+    let mut limits = value.split(' ').filter_map(|word| word.parse().ok()).chain([0, 0]);
+    let name = setting.strip_prefix("quota of ")?.to_owned();
+    let quota = Quota { name, requests_per_second: limits.next(), bytes_per_second: limits.next() };
+    Some(ChangeSettings { quota: Some(quota.into()), ..ChangeSettings::default() })
+}
+
 pub(crate) fn described_quota(quota: &Quota) -> String {
     let limits = [
         quota.requests_per_second.map(|count| format!("{}/s", units::counted(count, "request"))),

@@ -310,6 +310,14 @@ pub(crate) fn values(row: &SettingsRow) -> BTreeMap<String, String> {
     Name::ALL.map(|name| (name.stored_name().to_owned(), name.line(row).value)).into()
 }
 
+/// Returns the change that gives this cluster a setting of another one, unless that is about the other one's stores.
+pub(crate) fn portable_change(stored_name: &str, value: &str) -> Option<ChangeSettings> {
+    let name = Name::ALL.into_iter().find(|name| name.stored_name() == stored_name)?;
+    name.request(value).ok().filter(|_| {
+        !value.is_empty() && ![Name::LeaderZones, Name::Replicas, Name::LogFilter].contains(&name)
+    })
+}
+
 fn kinds_of(row: &SettingsRow) -> String {
     let on = Balance::ALL
         .map(Balance::name)

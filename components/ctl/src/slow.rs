@@ -86,7 +86,7 @@ pub(crate) async fn answer(
         "Stores with many clients leave out {} faster ones: lower --since.",
         units::count(withheld_count)
     );
-    let omitted = omitted.or((withheld_count > 0).then_some(withheld));
+    let omitted = omitted.or_else(|| (withheld_count > 0).then_some(withheld));
     let omitted_count = omitted_count + withheld_count;
     Ok(Answer::new("sheaf.slow/v1", json!({ "requests": lines, "omitted": omitted_count }), head)
         .table("requests", table(&lines))

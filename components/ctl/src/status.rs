@@ -57,6 +57,7 @@ pub(crate) async fn answer(context: &Context, status: &ClusterStatusResponse) ->
     }
     let records = Records::of(status);
     summary.extend(records.open_restore().map(|text| format!("\nINCOMPLETE: {text}")));
+    summary.extend(records.standby().map(|(_, text)| format!("\nSTANDBY: {text}")));
     let [last_backup, restore] = records.to_json();
     let data = json!({
         "verdict": verdict,
@@ -76,23 +77,13 @@ pub(crate) async fn answer(context: &Context, status: &ClusterStatusResponse) ->
         "last_backup": last_backup,
         "backed_up_to": records.backed_up_to(),
         "restore": restore,
+        "standby": records.standby().map(|(it, _)| json!({ "at": crate::Moment(it.at.time().0) })),
         "problems": problems,
         "stores": stores,
         "operations": operations,
         "next": next,
     });
-    let running = match operations.map(|operations| operations.len() as u64) {
-        None => String::new(),
-        Some(0) => "No operation is running. ".to_owned(),
-        Some(count) => format!("{} running: sheaf op list. ", units::counted(count, "operation")),
-    };
-    let regions = units::counted(status.region_count, "region");
-    let replicas = units::counted(status.copies_wanted.into(), "replica");
-    let zones = if zones::are_labelled(status) { "" } else { "No store has a zone. " };
-    let totals = format!(
-        "{regions}, {replicas} configured for each. {zones}{running}Cluster {}.",
-        settings.cluster_id
-    );
+    let totals = totals(status, operations.map(|operations| operations.len() as u64));
     let remarks = status
         .warnings
         .iter()
@@ -107,6 +98,21 @@ pub(crate) async fn answer(context: &Context, status: &ClusterStatusResponse) ->
         .foot(remarks.filter(|_| status.settings.is_some()))
         .foot(next.iter().map(|next| format!("Next: {next}")))
         .code_if(verdict == Verdict::Unavailable, Code::Unavailable)
+}
+
+fn totals(status: &ClusterStatusResponse, running_count: Option<u64>) -> String {
+    let running = match running_count {
+        None => String::new(),
+        Some(0) => "No operation is running. ".to_owned(),
+        Some(count) => format!("{} running: sheaf op list. ", units::counted(count, "operation")),
+    };
+    let regions = units::counted(status.region_count, "region");
+    let replicas = units::counted(status.copies_wanted.into(), "replica");
+    let zones = if zones::are_labelled(status) { "" } else { "No store has a zone. " };
+    format!(
+        "{regions}, {replicas} configured for each. {zones}{running}Cluster {}.",
+        status.settings.as_ref().map_or(0, |settings| settings.cluster_id)
+    )
 }
 
 fn region_counts(status: &ClusterStatusResponse) -> Value {

@@ -100,6 +100,7 @@ metrics! {
     WATCHES = "sheaf_watches", Gauge, [], "Watches that this store serves.";
     BACKUP_PINS = "sheaf_backup_pins", Gauge, [], "Engine snapshots that the store keeps for backups, restores and exports.";
     RESTORE_OPEN = "sheaf_restore_open", Gauge, [], "Set to 1 while a restore has begun and not ended.";
+    STANDBY_LAG = "sheaf_standby_lag_seconds", Gauge, [], "Age of the newest changes that a standby has applied; 0 in any other cluster.";
     TXN_LOCK_REQUESTS = "sheaf_txn_lock_requests_total", Counter, [], "Prewrites and requests for pessimistic locks that this store has decided as a leader.";
     TXN_CONFLICTS = "sheaf_txn_conflicts_total", Counter, [], "Prewrites and requests for pessimistic locks that conflicted with a lock or a newer version.";
     TXN_LOCK_WAITS = "sheaf_txn_lock_waits_total", Counter, [], "Requests that have waited for a lock.";

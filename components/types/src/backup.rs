@@ -99,6 +99,31 @@ pub struct OpenRestore {
     /// The fencing token of the command that may write: a timestamp of the cluster. Zero in a record of format 2.
     pub owner: u64,
     pub stage: RestoreStage,
+    /// From cluster version 5 on.
+    pub standby: Option<Standby>,
+}
+
+/// The progress of a restore that follows a continuous backup.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Standby {
+    /// Zero while a backup is being written.
+    pub feed_id: u64,
+    /// The keys have all changes before this timestamp of the other cluster.
+    pub at: Timestamp,
+    /// They have none from this one on.
+    pub upto: Timestamp,
+}
+
+impl Standby {
+    #[must_use]
+    pub fn can_follow(self) -> bool {
+        self.feed_id != 0
+    }
+
+    #[must_use]
+    pub fn lag(self, now: WallTime) -> Duration {
+        Duration::from_millis(now.0.saturating_sub(self.at.time().0))
+    }
 }
 
 /// The progress of an open restore. After `Writing` clients may be back in parts of the range, so no command writes there again.

@@ -47,7 +47,7 @@ pub use access::{AccessRole, Quota, Rights};
 pub use backoff::Backoff;
 pub use backup::{
     BackupPeer, BackupRead, CutReport, CutStep, LastBackup, LogEnd, OpenRestore, Page, RestoreStage,
-    Restores, StoredPair,
+    Restores, Standby, StoredPair,
 };
 pub use balancing::{Balance, Balancing};
 pub use chain::Chain;

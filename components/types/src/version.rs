@@ -36,6 +36,8 @@ pub enum Feature {
     Quotas,
     /// The sessions of clients that are limited to prefixes.
     SessionHolders,
+    /// The progress of a standby in the record of a restore.
+    Standbys,
 }
 
 impl Feature {
@@ -52,7 +54,8 @@ impl Feature {
             | Feature::SettledDeletions
             | Feature::Loads
             | Feature::Quotas
-            | Feature::SessionHolders => ClusterVersion(5),
+            | Feature::SessionHolders
+            | Feature::Standbys => ClusterVersion(5),
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use types::{
     BackupPeer, BackupRead, CutReport, LastBackup, LogEnd, OpenRestore, Page, RestoreStage, Restores,
-    StoredPair,
+    Standby, StoredPair,
 };
 
 use super::Result;
@@ -20,6 +20,7 @@ messages! {
     Page => admin::Page { pairs, next_key }
     StoredPair => admin::StoredPair { key, value, expires as expires_at_millis }
     LastBackup => placement::LastBackup { id, taken_at as taken_at_millis, corrupt_count }
-    OpenRestore => placement::OpenRestore { backup_id, origin, range, owner, stage }
+    OpenRestore => placement::OpenRestore { backup_id, origin, range, owner, stage, standby }
+    Standby => placement::Standby { feed_id, at, upto }
     Restores => placement::Restores { open, revision }
 }

@@ -298,6 +298,11 @@ mod tests {
 
     fn open_restore() -> types::OpenRestore {
         types::OpenRestore {
+            standby: Some(types::Standby {
+                feed_id: 1,
+                at: types::txn::Timestamp(2),
+                upto: types::txn::Timestamp(3),
+            }),
             owner: 7,
             stage: types::RestoreStage::Abandoned,
             backup_id: "b".to_owned(),

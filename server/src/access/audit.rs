@@ -78,6 +78,9 @@ pub(crate) struct Change {
     result: OnceLock<String>,
 }
 
+/// The target of a change that is not recorded. It comes every few seconds, and would push all others out of the trail.
+pub(super) const STANDBY_ADVANCES: &str = "the standby advances";
+
 /// Names the target of a change for the audit trail. Returns the message and its sender.
 pub(crate) fn audited<T>(request: Request<T>, target: impl FnOnce(&T) -> String) -> (T, Arc<Caller>) {
     let change = Change::of(&request);
@@ -142,7 +145,9 @@ impl Audit {
     }
 
     pub(super) fn record_change(&self, origin: &Origin<'_>, method: &str, target: &str, result: &str) {
-        self.changes.record(origin, method, target, result);
+        if target != STANDBY_ADVANCES || !(result == "accepted" || result.starts_with("begun")) {
+            self.changes.record(origin, method, target, result);
+        }
     }
 
     /// Records a change that needs no more than the role `client`.

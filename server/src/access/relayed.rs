@@ -7,7 +7,10 @@ use placement::{Call, LeaderCall, LocalCall, RelayedChange};
 use proto::placement as wire;
 use types::AccessRole;
 
-use super::{Access, audit::Origin};
+use super::{
+    Access,
+    audit::{Origin, STANDBY_ADVANCES},
+};
 
 impl Access {
     /// Records a change that another store has asked for, or its refusal.
@@ -126,7 +129,11 @@ pub(crate) fn settings_target(change: &wire::ChangeSettings) -> String {
         change.balance_by.as_ref().map(|on| format!("balance_by = {}", on.kinds.join(","))),
         change.last_backup.as_ref().map(|last| format!("backup {} is complete", last.id)),
         change.ended_restore.as_ref().map(|open| format!("the restore of backup {} ends", open.backup_id)),
-        change.begun_restore.as_ref().map(|open| format!("the restore of backup {} begins", open.backup_id)),
+        change.begun_restore.as_ref().map(|open| match open.standby.filter(|it| it.feed_id != 0) {
+            Some(_) if open.stage() == wire::RestoreStage::Writing => STANDBY_ADVANCES.to_owned(),
+            Some(_) => format!("the standby of cluster {} ends", open.origin),
+            None => format!("the restore of backup {} begins", open.backup_id),
+        }),
         change.leader_zones.as_ref().map(|zones| format!("leader_zones = {}", zones.names.join(","))),
         change.new_keyspace.as_ref().map(|new| format!("keyspace {} = {}", new.name, new.id)),
         change.log_filter.as_ref().map(|filter| format!("log_filter = {filter}")),

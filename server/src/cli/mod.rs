@@ -101,12 +101,17 @@ struct StartArgs {
 }
 
 #[derive(Args)]
-#[command(after_help = "Example: sheaf demo --kill-leader --exit-after 15s")]
+#[command(
+    after_help = "Example: sheaf demo --kill-leader --exit-after 15s\nExample: sheaf demo --for-tests --keys txn --exit-after 5s"
+)]
 struct DemoArgs {
     /// The number of stores.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=9))]
     stores: u8,
-    /// The kind of keys that clients use: `raw` or `txn`.
+    /// Start one empty store for an application's tests, and print nothing but its address, once it is ready.
+    #[arg(long, conflicts_with_all = ["stores", "load_seconds", "kill", "kill_leader", "pause"])]
+    for_tests: bool,
+    /// The kind of keys that clients use: `raw` or `txn`, or with --for-tests also `keyspaces`.
     #[arg(long, value_enum, default_value_t = ctl::Keys::Raw, hide_possible_values = true)]
     keys: ctl::Keys,
     /// Stop after this time, such as 30s. Default: at Ctrl-C.
@@ -139,7 +144,8 @@ pub fn run(commit: Option<&'static str>) -> ExitCode {
         Verb::Trash(verb) => trash::run(verb),
         Verb::Generate(verb) => ctl::generate(&verb, Cli::command()),
         Verb::Demo(args) => demo::demo(&demo::Options {
-            store_count: args.stores.into(),
+            store_count: if args.for_tests { 1 } else { args.stores.into() },
+            is_for_tests: args.for_tests,
             keys: args.keys,
             exit_after: args.exit_after,
             faults: [

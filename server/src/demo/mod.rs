@@ -21,6 +21,7 @@ use crate::failure::{Code, Failure, Result};
 /// The options of `sheaf demo`.
 pub(crate) struct Options {
     pub(crate) store_count: usize,
+    pub(crate) is_for_tests: bool,
     pub(crate) keys: Keys,
     pub(crate) exit_after: Option<Duration>,
     pub(crate) load: Duration,
@@ -40,7 +41,7 @@ const VALUE_BYTES: usize = 256;
 
 /// Runs the demo until it is stopped.
 pub(crate) fn demo(options: &Options) -> Result<()> {
-    if options.keys == Keys::Keyspaces {
+    if options.keys == Keys::Keyspaces && !options.is_for_tests {
         return Err(
             Failure::new(Code::Usage, "the demo has no keyspaces").hint("pass --keys raw or --keys txn")
         );
@@ -63,14 +64,29 @@ async fn run(options: &Options) -> Result<()> {
     let cluster = DemoCluster::start(options.store_count)?;
     let deadline = options.exit_after.map(|after| tokio::time::Instant::from_std(began + after));
     let result = tokio::select! {
-        result = show(&cluster, options, began) => result,
+        result = show(&cluster, options, began), if !options.is_for_tests => result,
+        result = serve_tests(&cluster, options.keys), if options.is_for_tests => result,
         _ = terminate.recv() => Ok(()),
         _ = interrupt.recv() => Ok(()),
         () = at(deadline) => Ok(()),
     };
     cluster.stop();
-    print_line("stopped, and removed all data");
+    if !options.is_for_tests {
+        print_line("stopped, and removed all data");
+    }
     result
+}
+
+/// Initialises the store, prints its address, and then only watches it.
+async fn serve_tests(cluster: &DemoCluster, keys: Keys) -> Result<()> {
+    let context = Context::new(cluster.addresses(), &client::Credentials::Loopback)?;
+    retry(cluster, async || ctl::init(&context, keys).await).await?;
+    retry(cluster, async || context.leader_of(types::RegionId::FIRST.0).await).await?;
+    print_line(&cluster.addresses()[0]);
+    loop {
+        cluster.check()?;
+        sleep(10 * POLL_INTERVAL).await;
+    }
 }
 
 /// Starts the cluster, prints its state and some commands to try, and then only watches the stores.

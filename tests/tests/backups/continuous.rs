@@ -18,7 +18,7 @@ fn account(number: u64) -> String {
 }
 
 /// The keys of consecutive writes lie in different regions.
-fn raw_key(number: u64) -> String {
+pub(super) fn raw_key(number: u64) -> String {
     format!("raw-{}-{number}", number % 10)
 }
 
@@ -59,7 +59,7 @@ pub(super) async fn transfer(bank: &Client, seed: u64) -> Result<()> {
     }
 }
 
-async fn write_raw(raw: &Client, acknowledged: &AtomicU64) -> Result<()> {
+pub(super) async fn write_raw(raw: &Client, acknowledged: &AtomicU64) -> Result<()> {
     loop {
         let number = acknowledged.load(Ordering::Relaxed);
         if raw.put(raw_key(number), value(number, 200)).await.is_ok() {

@@ -46,3 +46,28 @@ async fn only_its_key_and_its_owner_open_an_encrypted_repository() -> Result<()>
     assert_eq!(client.get("key").await?, Some("old".into()));
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_key_changes_and_comes_from_a_command() -> Result<()> {
+    let cluster = start(1).await?;
+    let (client, place) = (cluster.client().await?, repository_of(&cluster));
+    let [old, new] = ["old", "new"].map(|name| format!("{place}-{name}.key"));
+    for file in [&old, &new] {
+        alone(&format!("backup keygen {file}"), 0).await?;
+    }
+    client.put("key", "old").await?;
+    cluster.sheaf(&format!("backup create {place} --key-file {old}"), 0).await?;
+    let rekey = format!("backup rekey {place} --key-file {old} --new-key-file {new} --yes");
+    alone(&rekey, 0).await?;
+    ensure!(alone(&rekey, 5).await?.error.contains("the key is wrong"));
+    client.put("key", "new").await?;
+    let [addresses] = cluster_variable(&cluster);
+    for (command, code) in
+        [("exit 3".to_owned(), 1), ("echo short".to_owned(), 1), (format!("/bin/cat {new}"), 0)]
+    {
+        let variables = [addresses.clone(), ("SHEAF_BACKUP_KEY_COMMAND", command)];
+        end(spawn(&format!("backup restore {place} --replace --yes"), &variables)?, code).await?;
+    }
+    assert_eq!(client.get("key").await?, Some("old".into()));
+    Ok(())
+}

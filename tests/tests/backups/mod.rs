@@ -12,9 +12,11 @@ mod limits;
 mod loads;
 mod notice;
 mod owners;
+mod relocation;
 mod requests;
 mod restores;
 mod s3;
+pub(crate) mod standby;
 mod times;
 
 use std::{

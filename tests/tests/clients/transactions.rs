@@ -51,3 +51,12 @@ async fn client_go_commits_thirty_megabytes() -> Result<()> {
 async fn the_pd_client_of_client_gos_master() -> Result<()> {
     transact_through_failures(&[installed("go-router")?], "go").await
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn client_go_goes_on_with_the_bank_of_a_promoted_standby() -> Result<()> {
+    let cluster = Box::pin(crate::backups::standby::fail_over()).await?;
+    let status =
+        Command::new(installed("go-heir")?).args(cluster.addresses()).kill_on_drop(true).status().await?;
+    ensure!(status.success(), "{status}");
+    Ok(())
+}

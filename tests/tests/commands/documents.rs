@@ -29,13 +29,15 @@ const OTHERS: &[&str] = &[
     "docs/manual/watch.md",
     "docs/manual/backup.md",
     "docs/manual/transactions.md",
+    "docs/manual/clients.md",
+    "docs/manual/standby.md",
 ];
 
 /// The documents in which stores die, so that each needs a cluster of its own.
 const FAILURES: [&str; 2] = ["docs/manual/operate.md", "docs/manual/recover.md"];
 
 /// The documents whose examples the tests in `deployments` run.
-const DEPLOYMENTS: [&str; 2] = ["docs/manual/containers.md", "docs/manual/tour.md"];
+const DEPLOYMENTS: [&str; 3] = ["docs/manual/containers.md", "docs/manual/migrate.md", "docs/manual/tour.md"];
 
 /// The flags that make a measurement long or large, and the ones that replace them.
 const LONG_FLAGS: [&str; 9] =
@@ -151,6 +153,9 @@ pub(crate) async fn run_all(cluster: &mut Cluster, documents: &[&str]) -> Result
                     folder.path(),
                     &format!("backup follow {place} --addr {}", cluster.addresses().join(",")),
                 )?;
+            } else if let Some(arguments) = line.strip_prefix("sheaf ").filter(|it| it.contains(" --follow "))
+            {
+                started.spawn(folder.path(), arguments)?;
             } else if line.starts_with("sheaf ") {
                 let code =
                     line.split_once("# exits with ").and_then(|(_, code)| code.parse::<i32>().ok()).or(DONE);

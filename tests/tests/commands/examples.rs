@@ -9,13 +9,14 @@ use serde_json::Value;
 use tests::{Cluster, Options, eventually};
 
 use super::{
-    DONE, END_TIMEOUT, REFUSED,
+    DONE, END_TIMEOUT, REFUSED, Running,
     classes::{self, Class},
     documents,
     help::commands,
     run,
     state::State,
 };
+use crate::backups::standby::await_standby;
 
 /// Makes a cluster in which the examples make sense: five stores, of which the fifth is drained, region 2 on the first three,
 /// some keys, a file from the trash, and an operation that has ended. Returns that operation's id.
@@ -54,6 +55,9 @@ async fn every_command_has_help_with_examples_that_run() -> Result<()> {
     let mut addresses = BTreeMap::from([("127.0.0.1:20160".to_owned(), first)]);
     let shared =
         Cluster::start(Options { stores: 1, keys: KeyMode::Keyspaces, ..Options::default() }).await?;
+    let source = Cluster::start(Options { stores: 1, ..Options::default() }).await?;
+    source.client().await?.put("old/key", "1").await?;
+    addresses.insert("127.0.0.1:20168".to_owned(), source.addresses().swap_remove(0));
     let commands = commands().await?;
     for (command, class) in classes::classify(&commands)? {
         let cluster =
@@ -62,7 +66,8 @@ async fn every_command_has_help_with_examples_that_run() -> Result<()> {
             } else {
                 &cluster
             };
-        let examples = command.examples();
+        let standby = stage(cluster, folder.path(), &command.path.join(" ")).await?;
+        let (cluster, examples) = (standby.as_ref().unwrap_or(cluster), command.examples());
         ensure!(!examples.is_empty(), "{:?} has no example: {}", command.path, command.help);
         for example in examples {
             ensure!(example.starts_with(&format!("sheaf {}", command.path.join(" "))), "{example}");
@@ -77,6 +82,23 @@ async fn every_command_has_help_with_examples_that_run() -> Result<()> {
         }
     }
     documents::run_all(&mut cluster, &documents::GUIDES).await
+}
+
+/// Makes what the example of a command needs besides those before it. Returns its cluster, if it has its own.
+async fn stage(cluster: &Cluster, folder: &Path, command: &str) -> Result<Option<Cluster>> {
+    if command == "backup rekey" {
+        for line in ["sheaf backup keygen new.key", "sheaf backup create safe --key-file backup.key"] {
+            ensure!(run(cluster, folder, line).await?.code == DONE, "{line}");
+        }
+    } else if command == "backup promote" {
+        let standby =
+            Cluster::start(Options { stores: 1, keys: KeyMode::Keyspaces, ..Options::default() }).await?;
+        let _follower =
+            Running::start(&standby, &format!("backup restore {}/vault --follow --yes", folder.display()))?;
+        await_standby(&standby, jiff::Timestamp::UNIX_EPOCH).await?;
+        return Ok(Some(standby));
+    }
+    Ok(None)
 }
 
 /// Runs an example by the rules of its class.

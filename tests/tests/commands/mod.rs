@@ -2,6 +2,7 @@
 
 mod answers;
 mod classes;
+mod copies;
 pub(crate) mod documents;
 mod dry_runs;
 mod examples;
@@ -43,13 +44,13 @@ const DONE: Option<i32> = Some(0);
 const REFUSED: Option<i32> = Some(5);
 
 /// A command that goes on while the test reads what it prints.
-struct Running {
+pub(crate) struct Running {
     child: Child,
     printed: NamedTempFile,
 }
 
 impl Running {
-    fn start(cluster: &Cluster, line: &str) -> Result<Running> {
+    pub(crate) fn start(cluster: &Cluster, line: &str) -> Result<Running> {
         let (mut command, printed) = (Verb::command()?, NamedTempFile::new()?);
         command.args(line.split(' ')).env("SHEAF_CLUSTER", cluster.addresses().join(","));
         command.stdout(printed.as_file().try_clone()?).stderr(printed.as_file().try_clone()?);
@@ -57,7 +58,7 @@ impl Running {
     }
 
     /// Waits until the command has printed such a line.
-    async fn prints(&self, is_it: impl Fn(&str) -> bool) -> Result<()> {
+    pub(crate) async fn prints(&self, is_it: impl Fn(&str) -> bool) -> Result<()> {
         eventually("a line", END_TIMEOUT, async || {
             let text = fs::read_to_string(&self.printed)?;
             ensure!(text.lines().any(&is_it), "{text}");

@@ -17,7 +17,10 @@ impl Browser {
 async fn a_selection_freezes_nothing_and_no_list_is_cut_silently() -> Result<()> {
     let mut cluster = Cluster::start(Options::default()).await?;
     cluster.settle(3).await?;
-    cluster.split_at(&Vec::from_iter((1..600).map(|number| format!("k{number:03}")))).await?;
+    let keys = Vec::from_iter((1..600).map(|number| format!("--at k{number:03}")));
+    for keys in keys.chunks(200) {
+        cluster.sheaf(&format!("region split {} --yes", keys.join(" ")), 0).await?;
+    }
     let mut browser = Browser::at_console(&cluster).await?;
     browser.shows(".totals", "3 of 3").await?;
     browser
@@ -37,9 +40,9 @@ async fn a_selection_freezes_nothing_and_no_list_is_cut_silently() -> Result<()>
     browser.shows("#pins .gap", "more rows left out").await?;
     browser.go_to("#/").await?;
     browser.shows("#map p", "600 regions").await?;
-    browser.drag("#map-cells", 0.5, 1.02).await?;
+    browser.drag("#map-cells", 0.55, 1.02).await?;
     browser.shows("#map p", "of 600 regions").await?;
-    browser.shows("#heat .command", "--from k3").await?;
+    browser.shows("#heat .command", "--from='k3").await?;
     browser.shows("#heat .keys small:first-child", "k3").await?;
 
     browser.tab_to("#stores a").await?;
@@ -82,7 +85,7 @@ async fn a_search_keeps_its_key_and_shows_no_earlier_answer() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_continuous_backup_shows_its_end_and_its_lag() -> Result<()> {
+async fn the_continuous_backup_and_its_standby_show_their_ends_and_lags() -> Result<()> {
     let cluster = Cluster::start(Options { stores: 1, ..Options::default() }).await?;
     let mut follow = tests::Verb::command()?;
     follow.args(["backup", "follow", "--addr", &cluster.addresses()[0]]).arg(cluster.folder().join("vault"));
@@ -91,5 +94,14 @@ async fn the_continuous_backup_shows_its_end_and_its_lag() -> Result<()> {
     browser.go_to("#/maintenance").await?;
     browser.shows("#backups dd", "s behind").await?;
     browser.shows("#backups dd", "taken at").await?;
-    browser.shows("#feeds td", "backup").await
+    browser.shows("#feeds td", "backup").await?;
+
+    let standby = Cluster::start(Options { stores: 1, ..Options::default() }).await?;
+    let line = format!("backup restore {}/vault --follow --yes", cluster.folder().display());
+    let _keep = crate::commands::Running::start(&standby, &line)?;
+    let mut browser = Browser::at_console(&standby).await?;
+    browser.shows("#advice", "and refuses clients. It is ").await?;
+    browser.shows("#advice", " behind").await?;
+    browser.go_to("#/maintenance").await?;
+    browser.shows("#backups dd", "It has the changes up to").await
 }

@@ -128,6 +128,10 @@ impl Kubernetes {
         ensure!(judged.matches("created").count() == 7 && !judged.contains("PodSecurity"), "{judged}");
         ensure!(judge("/runAsNonRoot/d")?.matches("PodSecurity").count() == 4);
         ensure!(judge("s/minReadySeconds/minReady/").is_err());
+        let standby =
+            "sheaf generate kubernetes --namespace strict --standby | kubectl apply --dry-run=server -f -";
+        let judged = shell(self.folder(), standby)?;
+        ensure!(judged.contains("sheaf-standby created") && !judged.contains("PodSecurity"), "{judged}");
         // A StatefulSet with the default strategy takes the manifests, too.
         let manifests = "sheaf generate kubernetes --namespace strict --name old";
         shell(self.folder(), &format!("{manifests} | sed /updateStrategy/d | kubectl apply -f -"))?;

@@ -1,10 +1,12 @@
-//! The generated files for containers, and gRPC's reflection, with the programs that read them. `make deployments` installs these.
+//! The generated files for containers, gRPC's reflection and a move from etcd, with the programs that they are for.
+//! `make deployments` installs these.
 
 mod compose;
 mod engine;
 mod grpcurl;
 mod kubelet;
 mod kubernetes;
+mod migration;
 
 use std::{env, fs, path::Path, process::Command, time::Duration};
 

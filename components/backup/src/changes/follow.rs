@@ -149,6 +149,7 @@ impl<O: Objects> Repository<O> {
     ) -> Result<()> {
         // After the last change, so that the header has every name which the changes use.
         let origin = stores.origin().await.unwrap_or_else(|| source.options().origin);
+        self.check_key_is_newest().await?;
         self.save_undated(&origin, undated).await?;
         self.put_segment(Segment { feed_id: source.feed_id(), to, from, size_bytes: 0 }, origin, changes)
             .await

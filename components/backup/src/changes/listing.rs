@@ -20,6 +20,10 @@ impl Hour {
         Hour { feed_id, start: WallTime(ts.time().0 / HOUR_MS * HOUR_MS) }
     }
 
+    pub(crate) fn is_before(self, ts: Timestamp) -> bool {
+        self < Hour::of(self.feed_id, ts)
+    }
+
     pub(super) fn previous(self) -> Hour {
         Hour { start: WallTime(self.start.0.saturating_sub(HOUR_MS)), ..self }
     }
@@ -47,7 +51,7 @@ impl<O: Objects> Repository<O> {
     }
 
     /// Lists the hours of one feed or of all, ascending. In a directory an hour may be empty.
-    pub(super) async fn hours(&self, feed_id: Option<u64>) -> Result<Vec<Hour>> {
+    pub(crate) async fn hours(&self, feed_id: Option<u64>) -> Result<Vec<Hour>> {
         let feed_ids = match feed_id {
             Some(id) => vec![id],
             None => self.objects.folders("changes").await?.iter().filter_map(|it| it.parse().ok()).collect(),
@@ -63,7 +67,7 @@ impl<O: Objects> Repository<O> {
     }
 
     /// Lists the segments of these hours, ascending.
-    pub(super) async fn segments_in(&self, hours: impl IntoIterator<Item = Hour>) -> Result<Vec<Segment>> {
+    pub(crate) async fn segments_in(&self, hours: impl IntoIterator<Item = Hour>) -> Result<Vec<Segment>> {
         let listings = stream::iter(hours).map(|hour| async move {
             let objects = self.objects.list(&hour.name()).await?;
             Result::Ok(Vec::from_iter(objects.iter().filter_map(|(name, size)| Segment::parse(name, *size))))

@@ -41,7 +41,7 @@ pub struct Segment {
     pub to: Position,
     pub from: Position,
     /// As listed; zero before it is written.
-    size_bytes: u64,
+    pub(crate) size_bytes: u64,
 }
 
 /// The place of a backup among the changes.
@@ -73,6 +73,9 @@ pub(crate) struct Header {
     /// As in a manifest.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) roles: BTreeMap<String, String>,
+    /// As in a manifest. Empty in format 4.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) settings: BTreeMap<String, String>,
 }
 
 impl Segment {
@@ -116,12 +119,13 @@ impl<O: Objects> Repository<O> {
     async fn put_segment(
         &self,
         segment: Segment,
-        Origin { cluster_id, keyspaces, roles, .. }: Origin,
+        Origin { cluster_id, keyspaces, roles, settings, .. }: Origin,
         changes: &[u8],
     ) -> Result<()> {
         let name = segment.name();
-        let header = serde_json::to_vec(&Header { name: name.clone(), cluster_id, keyspaces, roles })
-            .expect("all keys of maps are strings");
+        let header =
+            serde_json::to_vec(&Header { name: name.clone(), cluster_id, keyspaces, roles, settings })
+                .expect("all keys of maps are strings");
         let len = u32::try_from(header.len()).expect("keyspaces and roles are few").to_be_bytes();
         self.objects.put(&name, self.seal(&name, &[&len[..], &header, changes].concat())).await
     }

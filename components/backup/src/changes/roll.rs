@@ -27,7 +27,8 @@ const KEY_OVERHEAD_BYTES: usize = 200;
 
 /// The way from a backup to a time.
 pub(crate) struct Roll {
-    /// The changes before this time count.
+    /// The changes from the first of these times on, and before the second, count.
+    pub(crate) from: Timestamp,
     pub(crate) at: Timestamp,
     pub(crate) segments: Vec<Segment>,
     /// The table of roles before the last segment.
@@ -35,12 +36,12 @@ pub(crate) struct Roll {
 }
 
 /// The effect of all changes on a range of keys.
-struct Fold {
+pub(crate) struct Fold {
     /// Its end falls while the changes exceed the memory.
-    range: KeyRange,
+    pub(crate) range: KeyRange,
     /// The last change of each key; `None` is a deletion. It overrides `deleted`.
-    keys: BTreeMap<Bytes, Option<StoredPair>>,
-    deleted: RangeSet,
+    pub(crate) keys: BTreeMap<Bytes, Option<StoredPair>>,
+    pub(crate) deleted: RangeSet,
     size_bytes: usize,
 }
 
@@ -71,7 +72,7 @@ impl<O: Objects> Repository<O> {
             earlier_roles.extend(self.segment(before).await?.header.roles);
         }
         manifest.origin.roles.extend(header.roles);
-        Ok(Roll { at, segments, earlier_roles })
+        Ok(Roll { from: Timestamp(0), at, segments, earlier_roles })
     }
 
     /// Replaces the chunks of a manifest by those that a range has at the time of `roll`.
@@ -116,7 +117,7 @@ impl<O: Objects> Repository<O> {
     }
 
     /// Reads all segments, and keeps the changes of as many of the first keys as fit.
-    async fn fold(
+    pub(crate) async fn fold(
         &self,
         roll: &Roll,
         range: KeyRange,
@@ -148,13 +149,22 @@ impl<O: Objects> Repository<O> {
             .buffered(CONCURRENCY)
             .zip(stream::iter(&roll.segments));
         while let Some((content, segment)) = contents.next().await {
-            content?.changes.into_iter().filter(|it| it.ts < roll.at).for_each(|it| take(it.edit));
+            content?
+                .changes
+                .into_iter()
+                .filter(|it| (roll.from..roll.at).contains(&it.ts))
+                .for_each(|it| take(it.edit));
             progress.advance(segment.size_bytes);
         }
         Ok(())
     }
 
-    fn put_rolled(&self, backup: BackupId, scratch: &Scratch, pairs: &[StoredPair]) -> Result<Vec<Chunk>> {
+    pub(crate) fn put_rolled(
+        &self,
+        backup: BackupId,
+        scratch: &Scratch,
+        pairs: &[StoredPair],
+    ) -> Result<Vec<Chunk>> {
         let (mut chunks, mut content) = (Vec::new(), Content::default());
         for (at, pair) in pairs.iter().enumerate() {
             if content.push(pair, self.key.as_ref()) || at + 1 == pairs.len() {
@@ -182,6 +192,10 @@ impl<O: Objects> Repository<O> {
 }
 
 impl Fold {
+    pub(crate) fn is_empty(&self) -> bool {
+        !self.touches(&self.range)
+    }
+
     /// Copies what it keeps, because a slice would keep its whole segment in memory.
     fn take(&mut self, edit: Edit) {
         let copy = |bytes: Bytes| Bytes::copy_from_slice(&bytes);

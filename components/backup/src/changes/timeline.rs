@@ -129,7 +129,7 @@ impl Link {
     }
 
     /// Returns those of the ascending `hours` that lead from the backup to some times.
-    pub(super) fn hours(self, hours: &[Hour], times: Times) -> &[Hour] {
+    pub(crate) fn hours(self, hours: &[Hour], times: Times) -> &[Hour] {
         let own = &hours[..hours.partition_point(|it| it.feed_id <= self.feed_id)];
         let own = &own[own.partition_point(|it| *it < Hour::of(self.feed_id, self.after.ts))..];
         let last = match times {

@@ -21,6 +21,9 @@ pub struct Key {
     /// The seed of the hashes that end chunks. Without it their sizes would show known keys.
     pub(super) seed: u64,
     draw_nonce: fn() -> [u8; NONCE_LEN],
+    secret: [u8; 32],
+    /// The keys that the repository had before, the first one first.
+    earlier: Vec<Key>,
 }
 
 /// The reason for which a key, or its absence, does not fit a repository.
@@ -46,7 +49,25 @@ impl Key {
             names: derive(&root, &[b"names"], HMAC_SHA256).into(),
             seed: u64::from_le_bytes(derive_bytes(&root, &[b"ends"])),
             draw_nonce,
+            secret: *secret,
+            earlier: Vec::new(),
         }
+    }
+
+    /// Returns the key of a repository that had these before. The first one goes on naming chunks, so that backups stay incremental.
+    pub(super) fn after(self, secrets: &[[u8; 32]]) -> Key {
+        let earlier: Vec<_> = secrets.iter().map(|secret| Key::new(secret, self.draw_nonce)).collect();
+        let (names, seed) = earlier.first().map_or((self.names, self.seed), |it| (it.names.clone(), it.seed));
+        Key { names, seed, earlier, ..self }
+    }
+
+    /// Returns all of them, this one last.
+    pub(super) fn secrets(&self) -> Vec<[u8; 32]> {
+        self.earlier.iter().chain([self]).map(|key| key.secret).collect()
+    }
+
+    pub(super) fn has_earlier(&self) -> bool {
+        !self.earlier.is_empty()
     }
 
     /// Encrypts in place, and appends the tag, the nonce and the key's id. The tag covers the name, so no object passes for another.
@@ -59,6 +80,9 @@ impl Key {
     }
 
     pub(super) fn decrypt(&self, name: &str, bytes: &[u8]) -> Result<Vec<u8>> {
+        if let Some(earlier) = self.earlier.iter().find(|key| bytes.ends_with(&key.id)) {
+            return earlier.decrypt(name, bytes);
+        }
         let forged = || Error::corrupt(name, "has changed: it was not encrypted with this content and name");
         let (bytes, nonce) =
             bytes.strip_suffix(&self.id).ok_or(KeyFlaw::Wrong)?.split_last_chunk().ok_or_else(forged)?;

@@ -36,7 +36,7 @@ pub struct Origin {
     pub cluster_id: String,
     /// The key mode, as `sheaf init --keys` names it.
     pub keys: String,
-    /// For people. No restore applies them.
+    /// With the quotas. Only the promotion of a standby applies them.
     pub settings: BTreeMap<String, String>,
     /// The rights of each name in the table, as `sheaf role list` shows them. No name ever leaves that table.
     pub roles: BTreeMap<String, String>,

@@ -20,6 +20,7 @@ pub(crate) mod key;
 pub(crate) mod manifest;
 mod object;
 mod owner;
+mod rekey;
 pub(crate) mod repair;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -71,7 +72,8 @@ impl<O: Objects> Repository<O> {
 
     /// Returns a repository, if its newest sound object fits the key, or the lack of one. An empty one takes any key.
     pub async fn open(objects: O, key: Option<Key>) -> Result<Repository<O>> {
-        let repository = Repository { objects, key };
+        let mut repository = Repository::new(objects);
+        repository.key = repository.with_earlier_keys(key).await?;
         repository.check_key().await?;
         Ok(repository)
     }

@@ -12,6 +12,8 @@ use crate::{Error, Key, KeyFlaw, Result};
 /// The formats.
 const PLAIN: u32 = 1;
 const ENCRYPTED: u32 = 2;
+/// The same after a change of the key. A binary that knows no earlier keys would take their chunks for corrupt.
+const REKEYED: u32 = 3;
 /// The magic number of a skippable frame, and its length.
 const TRAILER_HEAD: [u32; 2] = [0x184d_2a50, 8];
 /// The fastest level that still codes entropy. The command shares its machine.
@@ -21,7 +23,7 @@ pub(super) fn seal(name: &str, content: &[u8], key: Option<&Key>) -> Bytes {
     let mut frame = zstd::bulk::compress(content, LEVEL).expect("memory takes every write");
     let Some(key) = key else { return with_trailer(frame, PLAIN) };
     key.encrypt(name, &mut frame);
-    with_trailer(frame, ENCRYPTED)
+    with_trailer(frame, if key.has_earlier() { REKEYED } else { ENCRYPTED })
 }
 
 fn with_trailer(mut object: Vec<u8>, format: u32) -> Bytes {
@@ -42,9 +44,9 @@ pub(super) fn open(name: &str, object: &[u8], bytes_max: u64, key: Option<&Key>)
     }
     let frame = match (format, key) {
         (PLAIN, None) => Cow::Borrowed(frame),
-        (ENCRYPTED, Some(key)) => Cow::Owned(key.decrypt(name, frame)?),
+        (ENCRYPTED | REKEYED, Some(key)) => Cow::Owned(key.decrypt(name, frame)?),
         (PLAIN, Some(_)) => return Err(KeyFlaw::Needless.into()),
-        (ENCRYPTED, None) => return Err(KeyFlaw::Missing.into()),
+        (ENCRYPTED | REKEYED, None) => return Err(KeyFlaw::Missing.into()),
         _ => return Err(Error::LaterFormat { object: name.to_owned(), format }),
     };
     let mut content = Vec::new();
@@ -98,8 +100,8 @@ mod tests {
     #[test]
     fn a_later_format_is_no_corruption() {
         assert!(matches!(
-            open("it", &with_trailer(Vec::new(), 3), 1, None),
-            Err(Error::LaterFormat { format: 3, .. })
+            open("it", &with_trailer(Vec::new(), 4), 1, None),
+            Err(Error::LaterFormat { format: 4, .. })
         ));
     }
 }

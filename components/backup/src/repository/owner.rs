@@ -21,6 +21,8 @@ impl<O: Objects> Repository<O> {
 
     /// Makes a cluster the owner, between [`Repository::check_owner`] and its first object.
     pub(crate) async fn take_for(&self, cluster_id: &str) -> Result<()> {
+        self.check_key_is_newest().await?;
+        self.repair_key_lists().await?;
         let is_new = !self.marked_owners().await?.iter().any(|id| id == cluster_id);
         if is_new {
             self.objects.put(&mark_of(cluster_id), Bytes::new()).await?;

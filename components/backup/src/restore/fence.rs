@@ -14,7 +14,7 @@ use crate::{
 };
 
 /// Lets every region of a restore refuse the writes of owners below `least_owner`, and those of clients with their reads.
-pub(super) async fn close(
+pub(crate) async fn close(
     cluster: &(impl Stores + Target),
     open: &OpenRestore,
     least_owner: u64,

@@ -15,7 +15,8 @@
 
 pub(crate) mod copy;
 pub(crate) mod facts;
-mod fence;
+pub(crate) mod fence;
+pub(crate) mod relocation;
 
 use std::{
     cell::Cell,
@@ -23,12 +24,12 @@ use std::{
     io::{Read, Seek, Write},
 };
 
-use types::{KeyRange, OpenRestore, RestoreStage, Restores, StoredPair, txn::Timestamp};
+use types::{KeyRange, OpenRestore, RestoreStage, Restores, Standby, StoredPair, txn::Timestamp};
 
 use self::copy::{Span, Transfer};
 use crate::{
-    BackupId, Error, Facts, Listing, Manifest, Objects, Progress, Repository, Restored, Result, Stores,
-    Target, Timeline, Times,
+    BackupId, Error, Facts, Listing, Manifest, Objects, Progress, Relocation, Repository, Restored, Result,
+    Stores, Target, Timeline, Times,
     changes::{roll::Roll, scratch::Scratch},
     limits::FOLD_BYTES_MAX,
     repository::claim::{Claim, Holder},
@@ -55,6 +56,10 @@ pub struct RestoreOptions {
     pub replaces: bool,
     /// True if an interrupted restore has written a part of the range. An open record implies it.
     pub is_resumed: bool,
+    /// The keys get another prefix. `range` is then its target.
+    pub relocation: Option<Relocation>,
+    /// True if the restore stays open for later changes. It needs `at` and all keys, and may take over a standby at any other time.
+    pub is_standby: bool,
 }
 
 /// A restore of one backup into one cluster.
@@ -86,8 +91,16 @@ impl<O: Objects> Repository<O> {
         mut options: RestoreOptions,
     ) -> Result<Restore<'a, O, C>> {
         let (seen, listing) = (cluster.restores().await?, self.list().await?);
-        let open =
-            seen.open.as_ref().map(|open| open.backup_id.split_once('@').unwrap_or((&open.backup_id, "")));
+        match (&seen.open, options.is_standby) {
+            (Some(open), is_standby) if open.standby.is_some() != is_standby => {
+                return Err(Error::RestoreOpen(Box::new(open.clone())));
+            }
+            // A promotion may have ended it.
+            (None, true) if options.is_resumed => return Err(Error::NoStandby),
+            _ => {}
+        }
+        let open = seen.open.as_ref().filter(|_| !options.is_standby);
+        let open = open.map(|open| open.backup_id.split_once('@').unwrap_or((&open.backup_id, "")));
         options.at =
             options.at.or_else(|| open?.1.parse().ok().map(Timestamp).filter(|_| options.id.is_none()));
         let mut timeline = options.timeline.take();
@@ -112,10 +125,7 @@ impl<O: Objects> Repository<O> {
             Some(claim) => self.claimed(claim).await?,
             None => None,
         };
-        let is_own = |open: &OpenRestore| {
-            let own = |it| OpenRestore { stage: open.stage, ..record_of(it, &options, open.owner) };
-            open.stage != RestoreStage::Abandoned && manifest.as_ref().is_some_and(|it| *open == own(it))
-        };
+        let is_own = |open: &OpenRestore| manifest.as_ref().is_some_and(|it| continues(open, it, &options));
         if let Some(other) = seen.open.clone().filter(|open| !is_own(open)) {
             return Err(Error::RestoreOpen(Box::new(other)));
         }
@@ -152,6 +162,11 @@ impl<O: Objects, C: Stores + Target> Restore<'_, O, C> {
         self.options.is_resumed || self.seen.open.is_some()
     }
 
+    /// Returns the keys that it reads from the backup.
+    pub fn source_range(&self) -> KeyRange {
+        self.options.relocation.as_ref().map_or_else(|| self.options.range.clone(), Relocation::source)
+    }
+
     /// Returns whether another command has written and compared the range, so that only [`Restore::finish`] is left.
     pub fn is_complete(&self) -> bool {
         self.seen.open.as_ref().is_some_and(|open| open.stage == RestoreStage::Complete)
@@ -173,9 +188,9 @@ impl<O: Objects, C: Stores + Target> Restore<'_, O, C> {
         if is_kept { Ok(claimed) } else { Err(Error::Overtaken(id)) }
     }
 
-    /// Returns whether [`Restore::roll`] has changes to apply.
+    /// Returns whether [`Restore::roll`] has changes to apply, or keys to rename.
     pub fn needs_roll(&self) -> bool {
-        self.roll.is_some()
+        self.scratch.is_none() && (self.roll.is_some() || self.options.relocation.is_some())
     }
 
     /// Applies the changes up to the chosen time. It writes only into `file`, and encrypts like the repository.
@@ -184,14 +199,21 @@ impl<O: Objects, C: Stores + Target> Restore<'_, O, C> {
         file: impl Read + Write + Seek + 'static,
         progress: &Progress,
     ) -> Result<()> {
-        let Some(roll) = &self.roll else { return Ok(()) };
+        if !self.needs_roll() {
+            return Ok(());
+        }
         if !self.options.replaces && !self.is_resumed() {
             self.check_empty().await?;
         }
         let scratch = Scratch::new(file);
         let means = (&scratch, self.options.fold_bytes_max.unwrap_or(FOLD_BYTES_MAX));
-        let rolled =
-            self.repository.roll(&mut self.manifest, roll, &self.options.range, means, progress).await;
+        let (range, mut rolled) = (self.source_range(), Ok(()));
+        if let Some(roll) = &self.roll {
+            rolled = self.repository.roll(&mut self.manifest, roll, &range, means, progress).await;
+        }
+        if let Some(relocation) = self.options.relocation.as_ref().filter(|_| rolled.is_ok()) {
+            rolled = self.repository.relocate(&mut self.manifest, relocation, &scratch, progress).await;
+        }
         self.unless_pruned(rolled).await?;
         (self.roll, self.scratch) = (None, Some(scratch));
         Ok(())
@@ -225,7 +247,7 @@ impl<O: Objects, C: Stores + Target> Restore<'_, O, C> {
         if self.is_complete() {
             return self.finish().await.map(|()| Restored::default());
         }
-        assert!(self.roll.is_none(), "a backup is rolled before it is restored");
+        assert!(!self.needs_roll(), "a backup is rolled before it is restored");
         if facts.going.key_count > 0 {
             assert!(facts.is_verified, "R1: the chunks were read before a key is deleted");
         }
@@ -267,7 +289,12 @@ impl<O: Objects, C: Stores + Target> Restore<'_, O, C> {
         };
         let restored = unless_changed(cluster, &own, Box::pin(work).await).await;
         copy.close().await;
-        if restored.is_ok() {
+        if let Some((standby, link)) = open.standby.zip(self.manifest.changes).filter(|_| restored.is_ok()) {
+            let open =
+                OpenRestore { standby: Some(Standby { feed_id: link.feed_id, ..standby }), ..open.clone() };
+            let filled = take_over(cluster, &own, &open).await?;
+            drop(self.repository.release_claims(self.options.cluster_id, filled.revision).await);
+        } else if restored.is_ok() {
             Box::pin(self.end(&own)).await?;
         } else if matches!(restored, Err(Error::NotEmpty(_))) {
             Box::pin(abandon(cluster, &own)).await?;
@@ -300,7 +327,11 @@ pub async fn abandon(cluster: &(impl Stores + Target), seen: &Restores) -> Resul
 }
 
 /// Becomes the last owner of the open restore, lets clients in, and removes the record. Returns the record after that.
-async fn end(cluster: &(impl Stores + Target), seen: &Restores, stage: RestoreStage) -> Result<Restores> {
+pub(crate) async fn end(
+    cluster: &(impl Stores + Target),
+    seen: &Restores,
+    stage: RestoreStage,
+) -> Result<Restores> {
     let open = seen.open.clone().expect("the caller has seen an open restore");
     let closes_ranges = cluster.closes_ranges();
     let stage = if closes_ranges { stage } else { open.stage };
@@ -313,6 +344,10 @@ async fn end(cluster: &(impl Stores + Target), seen: &Restores, stage: RestoreSt
                 RestoreStage::Writing,
                 "R3: clients return only after the stage of writing"
             );
+        }
+        if open.standby.is_some() {
+            // This timestamp lies above those of the other cluster, and so do all later ones.
+            cluster.timestamp().await?;
         }
         fence::reopen(cluster, &open).await?;
         cluster.record(&own, None).await
@@ -345,6 +380,15 @@ fn earlier_claim(listing: &Listing, id: BackupId, cluster_id: u64, seen: &Restor
     })
 }
 
+/// Returns whether a restore may take over the open one.
+fn continues(open: &OpenRestore, manifest: &Manifest, options: &RestoreOptions) -> bool {
+    let own = OpenRestore { stage: open.stage, ..record_of(manifest, options, open.owner) };
+    match options.is_standby {
+        true => open.stage == RestoreStage::Writing && open.origin == own.origin,
+        false => open.stage != RestoreStage::Abandoned && *open == own,
+    }
+}
+
 fn record_of(manifest: &Manifest, options: &RestoreOptions, owner: u64) -> OpenRestore {
     OpenRestore {
         backup_id: options
@@ -354,5 +398,6 @@ fn record_of(manifest: &Manifest, options: &RestoreOptions, owner: u64) -> OpenR
         range: options.range.clone(),
         owner,
         stage: RestoreStage::Writing,
+        standby: options.at.filter(|_| options.is_standby).map(|at| Standby { feed_id: 0, at, upto: at }),
     }
 }

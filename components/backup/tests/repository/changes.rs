@@ -19,13 +19,13 @@ use super::*;
 
 /// A cluster in which each question for changes makes a new one.
 #[derive(Default)]
-struct Followed {
+pub(super) struct Followed {
     cluster: MemCluster,
-    objects: MemObjects,
+    pub(super) objects: MemObjects,
     changes: RefCell<Vec<Change>>,
     /// The pairs after each change.
-    states: RefCell<BTreeMap<WallTime, Pairs>>,
-    floor: Cell<Position>,
+    pub(super) states: RefCell<BTreeMap<WallTime, Pairs>>,
+    pub(super) floor: Cell<Position>,
 }
 
 impl Source for Followed {
@@ -49,7 +49,7 @@ impl Source for Followed {
 }
 
 impl Followed {
-    fn change(&self) -> Position {
+    pub(super) fn change(&self) -> Position {
         self.cluster.now.update(|now| now + Duration::from_millis(1));
         let (wall, none) = (self.cluster.wall(), OpenRestore::default());
         let mut random = Random::new(wall.0);
@@ -71,12 +71,12 @@ impl Followed {
         Position::end_of(Timestamp::at(wall))
     }
 
-    fn repository(&self) -> Repository<MemObjects> {
+    pub(super) fn repository(&self) -> Repository<MemObjects> {
         Repository::new(self.objects.clone())
     }
 
     /// Runs commands side by side, and kills them when the windows have grown this often.
-    fn follow(&self, command_count: usize, growth_count: usize) {
+    pub(super) fn follow(&self, command_count: usize, growth_count: usize) {
         let (repository, progress) = (self.repository(), Progress::default());
         let mut commands = Vec::from_iter(
             (0..command_count).map(|_| Box::pin(repository.follow(&self.cluster, self, &progress))),
@@ -91,7 +91,7 @@ impl Followed {
         }
     }
 
-    fn windows(&self) -> Vec<Window> {
+    pub(super) fn windows(&self) -> Vec<Window> {
         let repository = self.repository();
         let timeline = async { repository.timeline(&repository.catalog(None).await?, Times::All).await };
         block_on(timeline).expect("it is read").offered()
@@ -124,7 +124,7 @@ impl Followed {
         ))
     }
 
-    fn names(&self, folder: &str) -> Vec<String> {
+    pub(super) fn names(&self, folder: &str) -> Vec<String> {
         block_on(self.objects.list(folder)).expect("it is listed").into_keys().collect()
     }
 

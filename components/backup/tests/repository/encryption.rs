@@ -66,3 +66,40 @@ fn a_key_that_does_not_fit_is_named_from_the_first_object_on_and_despite_corrupt
     }
     Ok(())
 }
+
+#[test]
+fn only_the_newest_key_opens_a_repository_and_its_backups_stay_incremental() -> Result<()> {
+    let (objects, cluster, progress) = (MemObjects::default(), filled(), Progress::default());
+    block_on(open(&objects, Some(1))?.create(&cluster, &options(), &progress))?;
+    for byte in [2, 3] {
+        let (before, new) = (objects.0.borrow().clone(), || Key::new(&[byte; 32], || [255; 12]));
+        objects.0.borrow_mut().insert(format!("keys/{}", byte - 1), "torn".into());
+        let stale = open(&objects, Some(byte - 1))?;
+        // A kill leaves one of the two keys in force.
+        for poll_count in 0.. {
+            objects.0.replace(before.clone());
+            let ended = run_for(poll_count, open(&objects, Some(byte - 1))?.rekey(new())).transpose()?;
+            assert!(open(&objects, Some(byte - 1)).is_ok() != open(&objects, Some(byte)).is_ok());
+            if ended.is_some() {
+                break;
+            }
+        }
+        assert!(before.iter().all(|(name, bytes)| objects.0.borrow()[name] == *bytes));
+        assert!(matches!(open(&objects, Some(byte - 1)), Err(Error::Key(KeyFlaw::Wrong))));
+        assert!(matches!(open(&objects, None), Err(Error::Key(KeyFlaw::Missing))));
+        assert!(block_on(stale.create(&cluster, &options(), &progress)).is_err());
+        let repository = open(&objects, Some(byte))?;
+        assert!(repository.check_new_key(&Key::new(&[1; 32], || [0; 12])).is_err());
+        assert_eq!(block_on(repository.create(&cluster, &options(), &progress))?.uploaded_bytes, 0);
+        write(&cluster, 50..51, 64 << 10, byte.into());
+        block_on(repository.create(&cluster, &options(), &progress))?;
+        block_on(repository.prune(&block_on(repository.plan_pruning(KEEP_ONE, &progress))?))?;
+    }
+    objects.0.borrow_mut().get_mut("keys/2").expect("it is the list").truncate(9);
+    let target = MemCluster::default();
+    block_on(restore_with(&open(&objects, Some(3))?, &target, RestoreOptions::default()))?;
+    assert!(target.pairs == cluster.pairs);
+    block_on(open(&objects, Some(3))?.create(&cluster, &options(), &progress))?;
+    objects.0.borrow_mut().remove("keys/2.copy");
+    open(&objects, Some(3)).map(drop)
+}

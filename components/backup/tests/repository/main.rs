@@ -6,13 +6,14 @@ mod encryption;
 mod interleavings;
 mod pruning;
 mod repairs;
+mod standby;
 
 use std::time::Duration;
 
 use backup::{
     BackupId, CreateOptions, Created, Error, Guarantee, Objects, Origin, Progress, Repository,
     RestoreOptions, Restored, Result, Retention, Target, Verified,
-    mem::{MemCluster, MemObjects},
+    mem::{MemCluster, MemObjects, run_for},
 };
 use bytes::Bytes;
 use futures::{FutureExt, executor::block_on};
@@ -127,12 +128,6 @@ fn interrupt_restore(objects: &MemObjects, target: &MemCluster, options: Restore
     while *target.pairs.borrow() == before {
         assert!(restore.as_mut().now_or_never().is_none());
     }
-}
-
-/// Polls a future at most this often, and then drops it, as a kill would.
-fn run_for<T>(poll_count: u64, future: impl Future<Output = T>) -> Option<T> {
-    let mut future = Box::pin(future);
-    (0..poll_count).find_map(|_| future.as_mut().now_or_never())
 }
 
 #[test]

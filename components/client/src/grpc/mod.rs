@@ -139,8 +139,17 @@ impl Driver {
     }
 
     /// Learns the cluster from the given addresses.
-    pub(crate) async fn connect(addresses: &[String], mut options: Options) -> Result<Driver> {
-        let joined = Placement::join(addresses, options.credentials.clone()).await;
+    pub(crate) async fn connect(addresses: &[String], options: Options) -> Result<Driver> {
+        Driver::connect_as(addresses, options, KeyMode::Raw).await
+    }
+
+    /// `key_mode` counts if the cluster names none.
+    pub(crate) async fn connect_as(
+        addresses: &[String],
+        mut options: Options,
+        key_mode: KeyMode,
+    ) -> Result<Driver> {
+        let joined = Placement::join(addresses, options.credentials.clone(), key_mode).await;
         let placement = joined.map_err(|reason| Error::TimedOutBeforeSending(Cause::Placement(reason)))?;
         options.retry.has_sessions &= placement.session_holder.is_some();
         let clock = Clock(Instant::now());

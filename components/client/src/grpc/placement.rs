@@ -76,11 +76,15 @@ pub(super) struct Placement {
 
 impl Placement {
     /// Asks the given addresses for their cluster and its members. It refuses addresses of two clusters.
-    pub(super) async fn join(seeds: &[String], credentials: Credentials) -> Result<Arc<Placement>, String> {
+    pub(super) async fn join(
+        seeds: &[String],
+        credentials: Credentials,
+        key_mode: KeyMode,
+    ) -> Result<Arc<Placement>, String> {
         let mut placement = Placement {
             credentials,
             session_holder: None,
-            key_mode: KeyMode::Raw,
+            key_mode,
             cluster_id: ClusterId(0),
             seeds: seeds.to_vec(),
             endpoints: Mutex::default(),
@@ -97,7 +101,7 @@ impl Placement {
         placement.key_mode = metadata
             .get(proto::KEY_MODE)
             .and_then(|name| KeyMode::named(name.as_bytes()))
-            .unwrap_or_default();
+            .unwrap_or(key_mode);
         placement.cluster_id = ClusterId(check_header(members.header)?);
         placement.learn(&members.members);
         let placement = Arc::new(placement);

@@ -68,11 +68,11 @@ pub(super) fn of(error: Error, key_mode: KeyMode) -> Failure {
         Error::Needed { .. } => {
             refused("`sheaf backup list` shows the backups, and --forget-restores ends their claims")
         }
-        Error::RestoreOpen(open) => Failure::new(Code::Refused, restore_text(&open, key_mode))
-            .hint("wait for that restore, repeat its command, or end it: sheaf backup abandon"),
-        Error::RestoreChanged => {
-            hinted(Code::Failed, "this one has stopped: look at `sheaf status` before you repeat it")
-        }
+        Error::RestoreOpen(open) => Failure::new(Code::Refused, restore_text(&open, key_mode)).hint(way_out(&open)),
+        Error::RestoreChanged => hinted(Code::Failed, "this one has stopped: look at `sheaf status` before you repeat it"),
+        Error::NoStandby => refused("`sheaf backup restore --follow` makes a cluster one. Name it with --addr"),
+        Error::StandbyIncomplete => hinted(Code::Unavailable, "let `backup restore --follow` go on until `sheaf status` shows a time"),
+        Error::NotRelocated(key) => Failure::new(Code::Refused, format!("nothing was done: {text}: \"{}\"", key_text(&key))),
         Error::NotEmpty(key) => {
             Failure::new(Code::Refused, format!("nothing was done: {text}, such as \"{}\"", key_text(&key)))
                 .hint("pass --replace to delete them, or name an empty range with --prefix")
@@ -88,6 +88,13 @@ pub(super) fn of(error: Error, key_mode: KeyMode) -> Failure {
             format!("the cluster differs from the backup: key \"{}\" {how}", key_text(&key)),
         )
         .hint("stop the clients that write this range, and repeat the command with --replace"),
+    }
+}
+
+fn way_out(open: &types::OpenRestore) -> &'static str {
+    match open.standby {
+        Some(_) => "use the primary, or end that state: sheaf backup promote REPOSITORY",
+        None => "wait for that restore, repeat its command, or end it: sheaf backup abandon",
     }
 }
 

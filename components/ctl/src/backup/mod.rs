@@ -8,9 +8,11 @@ mod inspect;
 mod keyspaces;
 mod prune;
 pub(crate) mod records;
+mod rekey;
 mod repair;
 mod restore;
 mod roles;
+mod standby;
 mod storage;
 pub(crate) mod stores;
 mod time;
@@ -61,12 +63,20 @@ pub enum Verb {
     /// interruption.
     #[command(after_help = "Example: sheaf backup restore backups --prefix user/ --replace --yes")]
     Restore(restore::Args),
+    /// End the state of a standby: apply the last changes, take over roles, settings and keyspaces, and let clients in.
+    #[command(after_help = "Example: sheaf backup promote vault --yes")]
+    Promote(standby::PromoteArgs),
     /// Abort a restore, even a running one, and leave its key range as it is.
     #[command(after_help = "Example: sheaf backup abandon --yes")]
     Abandon(Changing),
     /// Write a new key, with which `backup create --key-file` encrypts a repository.
     #[command(after_help = "Example: sheaf backup keygen backup.key")]
     Keygen(storage::key::Args),
+    /// Change the key of an encrypted repository, without writing its backups again.
+    #[command(
+        after_help = "Example: sheaf backup rekey safe --key-file backup.key --new-key-file new.key --yes"
+    )]
+    Rekey(rekey::Args),
 }
 
 pub(crate) async fn run(verb: Verb) -> Result<Code> {
@@ -80,6 +90,8 @@ pub(crate) async fn run(verb: Verb) -> Result<Code> {
         Verb::Prune(args) => prune::run(args).await,
         Verb::Restore(args) => Box::pin(restore::run(args)).await,
         Verb::Abandon(changing) => Box::pin(restore::abandon(changing)).await,
+        Verb::Promote(args) => Box::pin(standby::promote(args)).await,
+        Verb::Rekey(args) => rekey::run(args).await,
         Verb::Keygen(args) => storage::key::generate(args),
     }
 }

@@ -3,7 +3,7 @@
 use client::KeyRange;
 use proto::admin::ClusterStatusResponse;
 use serde_json::{Value, json};
-use types::{ClusterSettings, KeyMode, OpenRestore, RestoreStage, WallTime, memcomparable};
+use types::{ClusterSettings, KeyMode, OpenRestore, RestoreStage, Standby, WallTime, memcomparable};
 
 use crate::{Moment, key_format::KeyFormat, keyspace_args::settings_of, units};
 
@@ -76,7 +76,14 @@ impl Records {
     }
 
     pub(crate) fn open_restore(&self) -> Option<String> {
-        self.0.restore.as_deref().map(|open| restore_text(open, self.0.key_mode))
+        let open = self.0.restore.as_deref().filter(|_| self.standby().is_none());
+        open.map(|open| restore_text(open, self.0.key_mode))
+    }
+
+    /// Returns the state of a standby that can be promoted, in a sentence.
+    pub(crate) fn standby(&self) -> Option<(Standby, String)> {
+        let open = self.0.restore.as_deref().filter(|open| open.stage == RestoreStage::Writing)?;
+        open.standby.filter(|it| it.can_follow()).map(|it| (it, restore_text(open, self.0.key_mode)))
     }
 
     /// Returns the last backup and the open restore for programs.
@@ -95,6 +102,19 @@ impl Records {
 
 pub(super) fn restore_text(open: &OpenRestore, key_mode: KeyMode) -> String {
     let (id, keys) = (input::escaped(&open.backup_id), keys_text(&open.range, key_mode));
+    if let Some(standby) = open.standby.filter(|_| open.stage != RestoreStage::Abandoned) {
+        let state = match open.stage {
+            RestoreStage::Complete => "Its promotion has not ended: repeat `sheaf backup promote`".to_owned(),
+            RestoreStage::Writing if standby.can_follow() => {
+                format!("It is {} behind", units::about(standby.lag(WallTime(Moment::now().0))))
+            }
+            RestoreStage::Writing | RestoreStage::Abandoned => "It is being filled from a backup".to_owned(),
+        };
+        return format!(
+            "This cluster is a standby of cluster {}, and refuses clients. {state}.",
+            input::escaped(&open.origin)
+        );
+    }
     match open.stage {
         RestoreStage::Writing => {
             format!("The restore of backup {id} has not ended, so {keys} are incomplete.")

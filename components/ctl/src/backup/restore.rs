@@ -1,10 +1,10 @@
 //! `sheaf backup restore` and `abandon`.
 
-use std::time::Duration;
+use std::{cell::Cell, time::Duration};
 
 use backup::{
-    BackupId, Error, Facts, Manifest, Progress, Repository, RestoreOptions, Restored, Stores, Tally,
-    Timeline, Times,
+    BackupId, Error, Facts, Manifest, Progress, Relocation, Repository, RestoreOptions, Restored, Stores,
+    Tally, Timeline, Times,
 };
 use tokio::time::timeout;
 use types::{Feature, KeyMode, KeyRange, Keyspace, RestoreStage, WallTime, memcomparable, txn::Timestamp};
@@ -14,6 +14,7 @@ use super::{
     keyspaces, moments, prompt,
     records::{keys_text, restore_text},
     roles::Roles,
+    standby,
     storage::{IfMissing, Place, Storage},
     stores::Cluster,
     time::{self, At},
@@ -23,8 +24,9 @@ use crate::{
     Changing, Code, Failure, Result,
     cluster::keys_of,
     key_format::{KeyFormat, RangeArgs},
-    keyspace_args::{KeyspaceArgs, check_full_form},
-    print_error, print_line, units,
+    keyspace_args::{KeyspaceArgs, check_full_form, settings_with},
+    print_dry_run, print_error, print_line, units,
+    until::Until,
 };
 
 /// The longest wait for the repository after a failure, of which it may be the cause.
@@ -32,6 +34,7 @@ const WITHDRAW_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The flags of `backup restore`.
 #[derive(Debug, clap::Args)]
+#[command(mut_arg("exit_after", |arg| arg.requires("follow")))]
 pub struct Args {
     #[command(flatten)]
     place: Place,
@@ -52,6 +55,14 @@ pub struct Args {
     /// Delete the keys that the cluster has in the range. Without this, the range must be empty.
     #[arg(long)]
     replace: bool,
+    /// Write the keys of --prefix under this prefix, beside the live ones.
+    #[arg(long, value_name = "KEY", requires = "prefix", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    into_prefix: Option<String>,
+    /// Make the cluster a standby, and keep it at the newest restorable time. It refuses clients until `backup promote`.
+    #[arg(long, conflicts_with_all = ["id", "at", "prefix", "from", "to", "keyspace"])]
+    follow: bool,
+    #[command(flatten)]
+    until: Until,
     /// Refuse unless the backup belongs to the cluster with this id. Default: that of `--expect-cluster`.
     #[arg(long, value_name = "ID")]
     expect_origin: Option<u64>,
@@ -61,23 +72,78 @@ pub struct Args {
 
 type Restore<'a> = backup::Restore<'a, Storage, Cluster>;
 
-pub(super) async fn run(args: Args) -> Result<Code> {
+pub(super) async fn run(mut args: Args) -> Result<Code> {
+    if !args.follow {
+        return restore_once(&args).await;
+    }
+    args.at = Some(At::Latest);
+    let cluster = Cluster::connect(&args.changing.endpoints).await?;
+    settings_with(&cluster.status, Feature::Standbys)?;
+    let (is_standby, is_up) =
+        (cluster.restores().await?.open.is_some_and(|it| it.standby.is_some()), Cell::new(false));
+    if is_standby && args.changing.dry_run {
+        print_dry_run("The cluster is a standby. This goes on applying the repository's changes");
+        return Ok(Code::Done);
+    }
+    let work = async {
+        if !is_standby {
+            is_up.set(Box::pin(restore_once(&args)).await.map(|_| true)?);
+        }
+        if args.changing.dry_run {
+            Ok(())
+        } else {
+            Box::pin(standby::keep(&args.place, &args.changing.endpoints, &is_up)).await
+        }
+    };
+    match args.until.race(work).await? {
+        Some(Code::TimedOut) if !is_up.get() => {
+            Err(Failure::new(Code::TimedOut, "the standby has not advanced").hint("look at `sheaf status`"))
+        }
+        Some(_) | None => Ok(Code::Done),
+    }
+}
+
+/// Returns the exchange of prefixes that the flags ask for. `range` is the stored form of `--prefix`, which may begin with a keyspace.
+fn relocation_of(args: &Args, range: &KeyRange, key_mode: KeyMode) -> Result<Option<Relocation>> {
+    let Some((own, into)) = args.range.prefix().zip(args.into_prefix.as_deref()) else { return Ok(None) };
+    let parse = |text| args.key_format.parse(text).map_err(|reason| Failure::new(Code::Usage, reason));
+    let (is_encoded, mut from) = (key_mode != KeyMode::Raw, range.start_key.clone());
+    if is_encoded {
+        memcomparable::decode_in_place(&mut from);
+    }
+    let keyspace = &from[..from.len().saturating_sub(parse(own)?.len())];
+    let to = client::Bytes::from([keyspace, &parse(into)?].concat());
+    if key_mode == KeyMode::Keyspaces && (to.len() < 4 || from.get(..4) != to.get(..4)) {
+        return refused("both prefixes must lie in one keyspace", "name it with --keyspace");
+    }
+    Ok(Some(Relocation { from, to, is_encoded }))
+}
+
+async fn restore_once(args: &Args) -> Result<Code> {
     let mut range = args.range.filled(args.key_format)?;
     let repository = args.place.open(IfMissing::Fail).await?;
     let cluster = Cluster::connect(&args.changing.endpoints).await?;
-    let ((at, timeline), mut form) = (Box::pin(time_of(&args, &repository, &cluster)).await?, Ok(()));
+    let ((at, timeline), mut form) = (Box::pin(time_of(args, &repository, &cluster)).await?, Ok(()));
     if args.keyspace.is_named() {
         // The range depends on the backup's names, and an open restore determines the backup.
         let open = cluster.restores().await?.open.map(|open| open.range);
-        let whole =
-            Box::pin(prepare(&args, &repository, &cluster, open.unwrap_or_default(), at, timeline.clone()))
-                .await?;
+        let whole = Box::pin(prepare(
+            args,
+            &repository,
+            &cluster,
+            (open.unwrap_or_default(), None),
+            at,
+            timeline.clone(),
+        ))
+        .await?;
         range = Box::pin(keyspaces::stored_range(&args.keyspace, &range, &cluster, &whole)).await?;
     } else if cluster.settings.key_mode != KeyMode::Raw {
         form = check_full_form(&cluster.settings, &range);
         memcomparable::encode_range(&mut range);
     }
-    let mut restore = Box::pin(prepare(&args, &repository, &cluster, range.clone(), at, timeline)).await?;
+    let relocation = relocation_of(args, &range, cluster.settings.key_mode)?;
+    let mut restore =
+        Box::pin(prepare(args, &repository, &cluster, (range.clone(), relocation), at, timeline)).await?;
     // The backup may have a keyspace that the cluster does not know.
     if form.is_err() && !restore.is_resumed() && !restore.has_keys(&range).await? {
         form?;
@@ -89,7 +155,7 @@ pub(super) async fn run(args: Args) -> Result<Code> {
         return Box::pin(finish(&args.changing, &cluster, &restore)).await;
     }
     let code = warn_of_disputes("the backup", &restore.manifest.disputed_regions(&range));
-    let done = Box::pin(carry_out(&args, &cluster, &mut restore)).await;
+    let done = Box::pin(carry_out(args, &cluster, &mut restore)).await;
     if done.is_err() && args.changing.can_be_agreed() {
         drop(timeout(WITHDRAW_TIMEOUT, restore.withdraw()).await);
     }
@@ -113,8 +179,9 @@ pub(super) async fn abandon(changing: Changing) -> Result<Code> {
         || "No restore is open, so there is nothing to abandon. Regions that a recovery has left closed serve clients again".to_owned(),
         |open| {
             format!(
-                "{} Clients get them as they are, and `sheaf status` stops reporting it",
-                restore_text(open, cluster.settings.key_mode)
+                "{} Clients get {} as they are, and `sheaf status` stops reporting it",
+                restore_text(open, cluster.settings.key_mode),
+                if open.standby.is_some() { "its keys, which may have a PART of some transactions, and its roles, which may be outdated," } else { "them" },
             )
         },
     );
@@ -184,7 +251,7 @@ async fn prepare<'a>(
     args: &Args,
     repository: &'a Repository<Storage>,
     cluster: &'a Cluster,
-    range: KeyRange,
+    (range, relocation): (KeyRange, Option<Relocation>),
     at: Option<Timestamp>,
     timeline: Option<Timeline>,
 ) -> Result<Restore<'a>> {
@@ -195,7 +262,9 @@ async fn prepare<'a>(
         timeline,
         fold_bytes_max: None,
         cluster_id,
-        range,
+        range: relocation.as_ref().map_or(range, Relocation::target),
+        relocation,
+        is_standby: args.follow,
         region_bytes: 0,
         replaces: args.replace,
         is_resumed: false,
@@ -204,6 +273,7 @@ async fn prepare<'a>(
         Err(Error::NoBackup(id)) => return Err(args.place.no_backup(id)),
         Err(Error::RestoreOpen(other)) => {
             let hint = match other.backup_id.contains('@') {
+                _ if other.standby.is_some() => "to end that state: sheaf backup promote REPOSITORY",
                 _ if other.stage == RestoreStage::Abandoned => "repeat `sheaf backup abandon`",
                 true => {
                     "to continue it, repeat its command without --at and --id. To end it: sheaf backup abandon"
@@ -217,7 +287,7 @@ async fn prepare<'a>(
     };
     check_cluster(args, cluster, &restore.manifest)?;
     // The region size will rise with the restored data. Stores split the regions that are filled before that.
-    let data_bytes = restore.manifest.totals(&restore.options.range).bytes;
+    let data_bytes = restore.manifest.totals(&restore.source_range()).bytes;
     restore.options.region_bytes = crate::presplit::region_bytes(&cluster.status, data_bytes);
     Ok(restore)
 }
@@ -225,7 +295,11 @@ async fn prepare<'a>(
 async fn carry_out(args: &Args, cluster: &Cluster, restore: &mut Restore<'_>) -> Result<()> {
     let (id, progress, is_dry_run) = (restore.manifest.id, Progress::default(), args.changing.dry_run);
     let missing = keyspaces::missing(&restore.manifest.origin, &restore.options.range, &cluster.settings)?;
-    let roles = Roles::plan(&restore.manifest.origin, &restore.earlier_roles, &cluster.settings)?;
+    // A copy beside the live keys changes nobody's rights.
+    let roles = match args.into_prefix.is_some() {
+        true => Roles::default(),
+        false => Roles::plan(&restore.manifest.origin, &restore.earlier_roles, &cluster.settings)?,
+    };
     roles.check_within(&restore.manifest.origin, &restore.options.range, &cluster.settings)?;
     if args.changing.can_be_agreed() && restore.claim().await?.is_err() {
         print_error(&format!(
@@ -264,6 +338,14 @@ async fn carry_out(args: &Args, cluster: &Cluster, restore: &mut Restore<'_>) ->
     keyspaces::create(cluster, missing).await?;
     let Restored { key_count, data_bytes, written_count } =
         watch(&progress, restore.run(&facts, &progress)).await?.map_err(|error| cluster.failure(error))?;
+    if args.follow {
+        print_line(&format!(
+            "Restored {}, {}. The cluster is a standby.",
+            units::counted(key_count, "key"),
+            units::size(data_bytes)
+        ));
+        return Ok(());
+    }
     let written =
         restore.is_resumed().then(|| format!(" This run has written {}.", units::count(written_count)));
     print_line(&format!(
@@ -290,6 +372,12 @@ fn check_cluster(args: &Args, cluster: &Cluster, manifest: &Manifest) -> Result<
     {
         let text = format!("backup {} belongs to cluster {origin}, not {expected}", manifest.id);
         return refused(&text, "name another repository, or that cluster with --expect-origin");
+    }
+    if args.follow && *origin == cluster.settings.cluster_id.0.to_string() {
+        return refused(
+            "the repository has the backups of this very cluster",
+            "name the standby with --addr",
+        );
     }
     let (wanted, keys) =
         (&manifest.origin.keys, cluster.status.settings.as_ref().map(keys_of).unwrap_or_default());
@@ -357,6 +445,7 @@ fn consequences(
     );
     let lines = [
         Some(head),
+        restore.options.relocation.as_ref().map(|it| format!("In the backup they are {}.", keys_text(&it.source(), settings.key_mode))),
         restore.passed_over.map(|id| {
             format!(
                 "The newer backup {id} has no manifest: it is running, was interrupted, or has lost that object."
@@ -376,6 +465,7 @@ fn consequences(
         keyspaces::plan(&manifest.origin, missing),
         roles.line(),
         Some(match settings.cluster_version.has(Feature::ClosedRanges) {
+            true if restore.options.is_standby => "The cluster refuses clients until `sheaf backup promote`".to_owned(),
             true => "The range refuses clients until the end".to_owned(),
             false => "Stop the clients of the range: stores refuse them only from cluster version 5 on".to_owned(),
         }),

@@ -4,12 +4,14 @@ use std::{
     cell::{Cell, RefCell},
     collections::BTreeMap,
     hash::{BuildHasher, RandomState},
+    rc::Rc,
     time::{Duration, Instant},
 };
 
 use backup::{Error, Origin, Reader, Stores, Target};
 use client::{Bytes, KeyRange, Loader, Pair};
 use futures::future::{join_all, select_ok};
+use futures::lock::Mutex;
 use proto::{
     admin::{
         self, ClusterStatusResponse, CutRequest, FenceRequest, ListRegionsRequest,
@@ -66,8 +68,8 @@ pub(crate) struct Cluster {
     /// The newest settings that a store has shown.
     newest: RefCell<SettingsRow>,
     loader: OnceCell<Loader>,
-    /// The loader of a restore's owner. A command is one owner at most.
-    writer: OnceCell<Loader>,
+    /// The loader of a restore's latest owner.
+    writer: Mutex<Option<(u64, Rc<Loader>)>>,
     /// Set once no lock depends on the keys that the restore deletes.
     locks_ended: OnceCell<()>,
     began: Instant,
@@ -101,7 +103,7 @@ impl Cluster {
             stores: RefCell::default(),
             version: Cell::default(),
             newest: RefCell::default(),
-            writer: OnceCell::new(),
+            writer: Mutex::default(),
             loader: OnceCell::new(),
             locks_ended: OnceCell::new(),
             began: Instant::now(),
@@ -241,9 +243,18 @@ impl Cluster {
         self.loader.get_or_try_init(connect).await.map_err(Error::port)
     }
 
-    async fn writer(&self, restore: &OpenRestore) -> backup::Result<&Loader> {
-        let connect = async || self.any().loader(self.settings.key_mode, restore.owner).await;
-        self.writer.get_or_try_init(connect).await.map_err(Error::port)
+    async fn writer(&self, restore: &OpenRestore) -> backup::Result<Rc<Loader>> {
+        let mut writer = self.writer.lock().await;
+        if let Some((_, loader)) = writer.as_ref().filter(|(owner, _)| *owner == restore.owner) {
+            return Ok(Rc::clone(loader));
+        }
+        let loader = self.any().loader(self.settings.key_mode, restore.owner).await.map_err(Error::port)?;
+        let loader = if restore.standby.is_some_and(types::Standby::can_follow) {
+            loader.without_files()
+        } else {
+            loader
+        };
+        Ok(Rc::clone(&writer.insert((restore.owner, Rc::new(loader))).1))
     }
 
     /// Returns the newest record of restores that a store has heard of.
@@ -436,6 +447,15 @@ impl Target for Cluster {
         write("write the keys", async || loader.put_versions(versions.clone()).await).await
     }
 
+    async fn remove(&self, restore: &OpenRestore, keys: Vec<Bytes>) -> backup::Result<()> {
+        let (loader, part) = (self.writer(restore).await?, self.txn_part(&KeyRange::ALL));
+        let (versions, raw): (Vec<_>, _) =
+            keys.into_iter().partition(|key| part.as_ref().is_some_and(|part| part.contains_key(key)));
+        let mut remove = loader.remove(raw);
+        write("delete the keys", async || remove.run().await).await?;
+        write("delete the keys", async || loader.remove_versions(versions.clone()).await).await
+    }
+
     async fn delete(&self, restore: &OpenRestore, range: KeyRange) -> backup::Result<()> {
         let loader = self.writer(restore).await?;
         if let Some(part) = self.txn_part(&range) {
@@ -465,8 +485,7 @@ impl Target for Cluster {
 
 fn origin_of(row: &SettingsRow) -> Origin {
     let settings = ClusterSettings::try_from(row.clone()).unwrap_or_default();
-    let quotas =
-        settings.quotas.iter().map(|it| (format!("quota of {}", it.name), crate::role::described_quota(it)));
+    let quotas = settings.quotas.iter().map(crate::role::quota_setting);
     Origin {
         cluster_id: row.cluster_id.to_string(),
         keys: keys_of(row),

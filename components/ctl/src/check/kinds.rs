@@ -38,6 +38,7 @@ pub(super) const INSECURE: Kind = ("insecure", Topic::Security, Wrong);
 pub(super) const EXPIRES: Kind = ("expires", Topic::Security, Soon);
 pub(super) const BACKUP_OVERDUE: Kind = ("backup-overdue", Topic::Backup, Wrong);
 pub(super) const BACKUP_LAG: Kind = ("backup-lag", Topic::Backup, Wrong);
+pub(super) const STANDBY_LAG: Kind = ("standby-lag", Topic::Backup, Wrong);
 pub(super) const BACKUP_CORRUPT: Kind = ("backup-corrupt", Topic::Backup, Wrong);
 pub(super) const HISTORY: Kind = ("history", Topic::Backup, Soon);
 pub(super) const RESTORE_OPEN: Kind = ("restore-open", Topic::Backup, Wrong);
@@ -216,6 +217,7 @@ fn of_data() -> Vec<Alert> {
     let corrupt = r#"max without (reason) (sheaf_store_unfit{reason="damaged"}) > 0 or increase(sheaf_peers_quarantined_total[1h]) > 0"#;
     let (few, diverged) = ("sheaf_store_regions_with_few_copies > 0", "sheaf_raft_logs_diverged_total > 0");
     let lagging = in_cluster("sheaf_backup_lag_seconds", &format!("> {}", BACKUP_LAG_MAX.as_secs()));
+    let behind = in_cluster("sheaf_standby_lag_seconds", &format!("> {}", BACKUP_LAG_MAX.as_secs()));
     let stuck = in_cluster("sheaf_txn_safe_point_lag_seconds", &format!("> {}", LAG_MAX.as_secs()));
     vec![
         Alert::of(FEW_COPIES, "SheafFewCopies", 10, "STORE has regions with too few replicas", few),
@@ -243,6 +245,7 @@ fn of_data() -> Vec<Alert> {
             &overdue,
         ),
         Alert::of(BACKUP_LAG, "SheafBackupLag", 1, "The continuous backup is behind", &lagging),
+        Alert::of(STANDBY_LAG, "SheafStandbyLag", 1, "The standby is behind", &behind),
         Alert::of(
             RESTORE_OPEN,
             "SheafRestoreOpen",

@@ -264,7 +264,10 @@ fn of_backups(records: &Records) -> impl Iterator<Item = Finding> {
     let lagging = records.lagging(kinds::BACKUP_LAG_MAX).map(|(what, since)| {
         Finding::new(kinds::BACKUP_LAG, what, "sheaf backup follow REPOSITORY").since(Some(since))
     });
-    overdue.into_iter().chain(lagging).chain(open).chain(corrupt)
+    let behind = records.standby().filter(|(it, _)| Moment(it.at.time().0).age() > kinds::BACKUP_LAG_MAX);
+    let behind = behind
+        .map(|(_, what)| Finding::new(kinds::STANDBY_LAG, what, "sheaf backup restore REPOSITORY --follow"));
+    overdue.into_iter().chain(behind).chain(lagging).chain(open).chain(corrupt)
 }
 
 fn of_store(status: &ClusterStatusResponse, store: &StoreLine) -> Vec<Finding> {

@@ -41,6 +41,9 @@ pub struct Kubernetes {
     /// Add a Deployment that runs `backup follow`.
     #[arg(long)]
     continuous_backup: bool,
+    /// Add a Deployment that keeps the cluster a standby of PRIMARY_REPOSITORY in the secret of the backups.
+    #[arg(long, conflicts_with = "continuous_backup")]
+    standby: bool,
     /// Run backups under this service account, which must exist, and let them use its role in the cloud in place of keys.
     #[arg(long, value_name = "NAME", value_parser = name_within::<63>)]
     backup_service_account: Option<String>,
@@ -53,13 +56,31 @@ pub(super) fn kubernetes(flags: &Kubernetes) -> String {
         disk,
         memory,
         continuous_backup,
+        standby,
         backup_service_account,
     } = flags;
     let initial_stores =
         (0..INITIAL_STORE_COUNT).map(|at| format!("{name}-{at}.{name}-stores.{namespace}.svc:{PORT}"));
     let flags = "--name <name> --namespace <namespace> --image <image> --stores <stores> --keys <keys> --disk <disk>B --memory <memory>B";
-    let (flag, follow) =
-        if *continuous_backup { (" --continuous-backup", include_str!("follow.yml")) } else { ("", "") };
+    let [flag, purpose, role, command] = match standby {
+        true => [
+            " --standby",
+            "Applies the changes of the other site's repository.",
+            "standby",
+            r#"restore "$PRIMARY_REPOSITORY" --follow --yes"#,
+        ],
+        false => [
+            " --continuous-backup",
+            "Saves every change into the repository of the backups.",
+            "backup-follow",
+            r#"follow "$REPOSITORY""#,
+        ],
+    };
+    let follow = include_str!("follow.yml")
+        .replace("<purpose>", purpose)
+        .replace("<role>", role)
+        .replace("<command>", command);
+    let (flag, follow) = if *standby || *continuous_backup { (flag, follow.as_str()) } else { ("", "") };
     let account_flag =
         if backup_service_account.is_some() { " --backup-service-account <account>" } else { "" };
     let text =

@@ -1,13 +1,13 @@
 ---
-# Saves every change into the repository of the backups. Two pods at once, as during an update, do no harm.
+# <purpose> Two pods at once, as during an update, do no harm.
 apiVersion: apps/v1
 kind: Deployment
-metadata: { name: "<name>-backup-follow", namespace: "<namespace>" }
+metadata: { name: "<name>-<role>", namespace: "<namespace>" }
 spec:
   replicas: 1
-  selector: { matchLabels: { app.kubernetes.io/name: sheaf-backup-follow, app.kubernetes.io/instance: "<name>" } }
+  selector: { matchLabels: { app.kubernetes.io/name: sheaf-<role>, app.kubernetes.io/instance: "<name>" } }
   template:
-    metadata: { labels: { app.kubernetes.io/name: sheaf-backup-follow, app.kubernetes.io/instance: "<name>" } }
+    metadata: { labels: { app.kubernetes.io/name: sheaf-<role>, app.kubernetes.io/instance: "<name>" } }
     spec:
       securityContext:
         runAsNonRoot: true
@@ -28,7 +28,7 @@ spec:
             - |
               if [ -e /etc/sheaf/backup/key ]; then export SHEAF_BACKUP_KEY_FILE=/etc/sheaf/backup/key; fi
               if [ -e /etc/sheaf/backup/ca.crt ]; then export AWS_CA_BUNDLE=/etc/sheaf/backup/ca.crt; fi
-              exec sheaf backup follow "$REPOSITORY"
+              exec sheaf backup <command>
           envFrom: [{ secretRef: { name: "<name>-backup" } }]
           env:
             - { name: SHEAF_CLUSTER, value: "<join>" }

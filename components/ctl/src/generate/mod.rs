@@ -98,6 +98,27 @@ RestartPreventExitStatus=2
 WantedBy=multi-user.target
 ";
 
+/// A unit that keeps a standby. Without `--replace` it cannot harm a cluster that is promoted, and that refusal ends it.
+const STANDBY_SERVICE: &str = "\
+[Unit]
+Description=Sheaf standby
+Wants=network-online.target
+After=network-online.target
+StartLimitIntervalSec=0
+
+[Service]
+User=sheaf
+# PRIMARY_REPOSITORY, this site's SHEAF_CLUSTER and SHEAF_CERTS, and the key and the AWS_ variables of that repository.
+EnvironmentFile=/etc/sheaf-standby.env
+ExecStart=/usr/local/bin/sheaf backup restore ${PRIMARY_REPOSITORY} --follow --yes
+Restart=on-failure
+RestartSec=15
+RestartPreventExitStatus=2 5
+
+[Install]
+WantedBy=multi-user.target
+";
+
 /// The files that can be written.
 #[derive(clap::Subcommand)]
 pub enum Verb {
@@ -126,6 +147,9 @@ pub enum Verb {
     /// Print a systemd unit for the continuous backup, for sheaf-backup-follow.service.
     #[command(after_help = "Example: sheaf generate backup-follow")]
     BackupFollow,
+    /// Print a systemd unit that keeps a standby, for sheaf-standby.service.
+    #[command(after_help = "Example: sheaf generate standby")]
+    Standby,
     /// Print the manifests of a cluster on Kubernetes.
     #[command(
         after_help = "Example: sheaf generate kubernetes --image registry.example.com/sheaf:1 --stores 6",
@@ -158,6 +182,7 @@ pub fn generate(verb: &Verb, mut command: Command) -> Result<Code> {
         Verb::Systemd => file.extend_from_slice(SYSTEMD_UNIT.as_bytes()),
         Verb::BackupService => file.extend_from_slice(BACKUP_SERVICE.as_bytes()),
         Verb::BackupTimer => file.extend_from_slice(BACKUP_TIMER.as_bytes()),
+        Verb::Standby => file.extend_from_slice(STANDBY_SERVICE.as_bytes()),
         Verb::BackupFollow => file.extend_from_slice(FOLLOW_SERVICE.as_bytes()),
         Verb::Kubernetes(flags) => file = containers::kubernetes(flags).into_bytes(),
         Verb::Compose(flags) => file = containers::compose(flags).into_bytes(),

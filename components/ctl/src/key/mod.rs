@@ -1,5 +1,6 @@
 //! `sheaf key`: the data of clients.
 
+mod copy;
 mod export;
 mod file;
 mod import;
@@ -81,6 +82,16 @@ pub enum Verb {
     /// Import keys from JSON Lines, CSV, or an export of etcd or Consul. Every line is validated before the first write.
     #[command(after_help = "Example: sheaf key import users.jsonl --yes")]
     Import(import::Args),
+    /// Copy a range of keys from TiKV, etcd or another Sheaf, with their TTLs. It never writes to the source.
+    #[command(
+        after_help = "Example: sheaf key copy --source 127.0.0.1:20168 --system sheaf --prefix old/ --yes"
+    )]
+    Copy(copy::CopyArgs),
+    /// Name the keys in which this cluster differs from TiKV, etcd or another Sheaf. It exits with 0 only if there are none.
+    #[command(
+        after_help = "Example: sheaf key compare --source 127.0.0.1:20168 --system sheaf --prefix old/"
+    )]
+    Compare(copy::CompareArgs),
     /// Print the changes of keys as JSON Lines, as they happen. The keys must lie in a feed.
     #[command(after_help = "Example: sheaf key watch --prefix user/ --cursor users.cursor --exit-after 3s")]
     Watch(watch::Args),
@@ -109,6 +120,8 @@ pub(crate) async fn run(verb: Verb) -> Result<Code> {
         Verb::Export(args) => Box::pin(export::run(args)).await,
         Verb::Watch(args) => Box::pin(watch::run(args)).await,
         Verb::Import(args) => Box::pin(import::run(args)).await,
+        Verb::Copy(args) => Box::pin(copy::copy(args)).await,
+        Verb::Compare(args) => Box::pin(copy::compare(args)).await,
         Verb::Scan { range, keyspace, limit, key_format, reading } => {
             let is_json = reading.output.is_json();
             reading

@@ -9,6 +9,7 @@
 //! | **W5** Without faults, marks pass every write. Journals go with their feeds. | at the end |
 //! | **W6** A restore to a time that the repository offers is a state that a reader could have seen then, but for the error of the clocks. | at each restore, by the clients' history |
 //! | **W7** A watch shows a put before all that began after its answer. | at each change, likewise |
+//! | **W8** A standby whose command dies at any step is promoted to such a state, or not at all. | after each life of the continuous backup, like W6 |
 
 mod outside;
 mod tasks;
@@ -60,6 +61,7 @@ pub struct FeedCounts {
     pub changes: u64,
     pub falls: u64,
     pub restores: u64,
+    pub promotions: u64,
 }
 
 /// The state that all tasks share.

@@ -1,16 +1,16 @@
 //! The operator of feeds, their consumers, and the continuous backup.
 
-use std::{future::ready, pin::pin, rc::Rc, time::Duration};
+use std::{future::ready, io::Cursor, pin::pin, rc::Rc, time::Duration};
 
 use backup::{
-    CreateOptions, FollowEvent, Guarantee, Origin, Progress, Repository, RestoreOptions, Retention, Source,
-    Times,
-    mem::{MemCluster, MemObjects},
+    CreateOptions, Error, FollowEvent, Guarantee, Origin, Progress, Repository, RestoreOptions, Retention,
+    Source, Stores as _, Times,
+    mem::{MemCluster, MemObjects, run_for},
 };
 use futures::future::select;
 use placement::ChangeSettings;
 use types::{
-    Instant, KeyRange, StoreId, WallTime,
+    Instant, KeyRange, Random, StoreId, WallTime,
     feed::{Change, Feed, FeedsChange, JournalAnswer, JournalCall, Position, WatchError},
     txn::Timestamp,
 };
@@ -27,6 +27,10 @@ const MAIN: &str = "main";
 
 /// The times that are restored after each death of the continuous backup.
 const RESTORES_PER_LIFE: usize = 12;
+
+/// The lives of a standby's command after each death of the continuous backup, and the most steps of one.
+const LIVES_OF_STANDBY: usize = 3;
+const POLLS_OF_STANDBY_MAX: u64 = 150;
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -82,15 +86,19 @@ pub(super) async fn consume(shared: Rc<Shared>, number: usize, keys: KeyRange) {
     }
 }
 
-/// Follows the feed, and after each death of that command prunes the repository and restores some time.
+/// Follows the feed, and after each death of that command prunes the repository, restores some time, and advances a standby.
 pub(super) async fn back_up(shared: Rc<Shared>) {
     shared.main_id().await;
     let (repository, progress) = (Repository::new(MemObjects::default()), Progress::default());
+    let standby = MemCluster::default();
     loop {
         let life = shared.port.pass(7 * SECOND + shared.skewed(20 * SECOND));
         select(Box::pin(repository.follow(&shared.port, &*shared, &progress)), pin!(life)).await;
         if let Err(error) = Box::pin(restore(&shared, &repository, &progress)).await {
             shared.truth.lock().check(false, || format!("W4: {error:?}"));
+        }
+        if let Err(error) = Box::pin(follow_and_promote(&shared, &repository, &standby)).await {
+            shared.truth.lock().check(false, || format!("W8: {error:?}"));
         }
     }
 }
@@ -113,6 +121,48 @@ async fn restore(
     Ok(())
 }
 
+/// Lets the standby's command live a few times, and promotes a copy of the standby after each of its deaths.
+async fn follow_and_promote(
+    shared: &Shared,
+    repository: &Repository<MemObjects>,
+    standby: &MemCluster,
+) -> backup::Result<()> {
+    let (progress, now) = (Progress::default(), Moment(shared.port.time().0).wall());
+    let windows = repository.timeline(&repository.catalog(None).await?, Times::All).await?.offered();
+    let (options, mut random) =
+        (RestoreOptions { region_bytes: u64::MAX, ..RestoreOptions::default() }, Random::new(now.0));
+    for _ in 0..LIVES_OF_STANDBY {
+        let command = async {
+            if standby.restores.borrow().open.is_none() {
+                repository.fill_standby(standby, options.clone(), Cursor::new(Vec::new()), &progress).await?;
+            }
+            repository
+                .keep_standby(standby, &options, || Ok(Cursor::new(Vec::new())), (&progress, drop))
+                .await
+        };
+        match run_for(random.below(POLLS_OF_STANDBY_MAX), command) {
+            None | Some(Err(Error::NotCovered(_))) => {}
+            Some(Err(error)) => return Err(error),
+        }
+        let promoted = standby.clone();
+        let promotion = async {
+            let mut follower = repository.follower(&promoted, promoted.restores().await?).await?;
+            let at = follower.catch_up().await?;
+            follower.promote().await.map(|()| at)
+        };
+        match Box::pin(promotion).await {
+            Ok(at) if windows.iter().any(|it| (it.from..=it.to.min(now)).contains(&at.time())) => {
+                shared.restored.borrow_mut().push((at.previous(), promoted.pairs.take()));
+                shared.counts.update(|it| FeedCounts { promotions: it.promotions + 1, ..it });
+            }
+            // The judge needs a time of day.
+            Ok(_) | Err(Error::NoStandby | Error::StandbyIncomplete) => {}
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(())
+}
+
 async fn restore_at(
     shared: &Shared,
     repository: &Repository<MemObjects>,
@@ -123,7 +173,7 @@ async fn restore_at(
         RestoreOptions { at: Some(Timestamp::at(at)), region_bytes: u64::MAX, ..RestoreOptions::default() };
     let (target, ts) = (MemCluster::default(), Timestamp::at(at).previous());
     let mut restore = repository.restore(&target, options).await?;
-    restore.roll(std::io::Cursor::new(Vec::new()), progress).await?;
+    restore.roll(Cursor::new(Vec::new()), progress).await?;
     restore.run(&restore.facts(false, progress).await?, progress).await?;
     shared.restored.borrow_mut().push((ts, target.pairs.take()));
     shared.counts.update(|it| FeedCounts { restores: it.restores + 1, ..it });

@@ -23,7 +23,7 @@ fn consumers_get_every_change_or_fall_behind_and_backups_roll_forward() -> Resul
             break;
         }
     }
-    assert!(counts.iter().any(|it| it.changes > 100 && it.restores > 0), "{counts:?}");
+    assert!(counts.iter().any(|it| it.changes > 100 && it.restores > 0 && it.promotions > 0), "{counts:?}");
     assert!(counts.iter().any(|it| it.falls > 0), "{counts:?}");
     Ok(())
 }

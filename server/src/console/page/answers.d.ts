@@ -20,6 +20,7 @@ interface Status extends Answer {
   operations: Operation[] | null;
   last_backup: { id: string; taken_at: string } | null;
   backed_up_to: string | null;
+  standby: { at: string } | null;
   restore: { backup: string; from: string; to: string } | null;
 }
 

@@ -76,7 +76,8 @@ function drawBackups(status) {
     ["continuous backup", backed_up_to ? `It can restore times up to ${dated(backed_up_to)}, and is ${lag}.` : "None has reported."],
     ["earliest time", backed_up_to && ["Only the repository knows it: ", html("code", "", "sheaf backup list REPOSITORY")]],
     ["lagging", problemOf(status, "backup-lag"), "degraded"],
-    ["open restore", restore && `backup ${restore.backup}, ${keys({ start_key: restore.from, end_key: restore.to })}`, "degraded"],
+    ["standby", status.standby && `It has the changes up to ${dated(status.standby.at)}.`],
+    ["open restore", status.standby ? null : restore && `backup ${restore.backup}, ${keys({ start_key: restore.from, end_key: restore.to })}`, "degraded"],
   ]);
 }
 

@@ -137,8 +137,13 @@ impl Watch {
             it.feeds.revision >= id && it.feeds.find(id).is_none_or(|feed| !feed.range.contains_range(&keys))
         };
         let dropped = async { drop(settings.wait_for(is_dropped).await) };
+        let mut of_standby = state.access.settings.subscribe();
+        let is_standby =
+            |it: &ClusterSettings| it.restore.as_ref().is_some_and(|open| open.standby.is_some());
+        let standby = async { drop(of_standby.wait_for(is_standby).await) };
         tokio::select! {
             biased;
+            () = standby => Err(Status::failed_precondition("this cluster is a standby, and serves no watch")),
             () = dropped => Err(Status::out_of_range("the feed of this watch was dropped, by an operator or by a recovery")),
             true = Box::pin(async { is_ahead && is_lost(running, id).await }) => {
                 Err(Status::out_of_range("the feed of this watch was lost in a recovery"))

@@ -4,17 +4,24 @@ use std::{
     fs::File,
     io::{self, Read, Write},
     path::{Path, PathBuf},
+    process::Stdio,
+    time::Duration,
 };
 
 use backup::Key;
 use base64::{Engine, engine::general_purpose::STANDARD};
 use ring::rand::{SecureRandom, SystemRandom};
 use tempfile::NamedTempFile;
+use tokio::{process::Command, time::timeout};
 
 use crate::{Code, Failure, Result, key_format::KeyFormat, print_dry_run, print_line};
 
 /// The variable that names the file.
 pub const KEY_FILE_VARIABLE: &str = "SHEAF_BACKUP_KEY_FILE";
+
+pub(super) const KEY_COMMAND_VARIABLE: &str = "SHEAF_BACKUP_KEY_COMMAND";
+
+const COMMAND_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// The most bytes that are read. A key in any spelling has fewer.
 const FILE_BYTES_MAX: u64 = 4 << 10;
@@ -55,15 +62,49 @@ fn write(path: &Path) -> io::Result<()> {
     File::open(folder)?.sync_all()
 }
 
-pub(super) fn read(path: &Path) -> Result<Key> {
-    let (name, mut bytes) = (path.display(), Vec::new());
-    File::open(path).and_then(|file| file.take(FILE_BYTES_MAX).read_to_end(&mut bytes)).map_err(|error| {
-        Failure::new(Code::Usage, format!("could not read the key file {name}")).because(&error)
-    })?;
-    let secret = parse(&bytes).ok_or_else(|| {
+/// Returns the key in a file, or the one that a shell command prints.
+pub(in crate::backup) async fn load(file: Option<&Path>, command: Option<&str>) -> Result<Option<Key>> {
+    match (file, command) {
+        (None, None) => Ok(None),
+        (Some(_), Some(_)) => {
+            Err(Failure::new(Code::Usage, "the key comes from a file or from a command, and both are named")
+                .hint(format!("look at {KEY_FILE_VARIABLE} and {KEY_COMMAND_VARIABLE}")))
+        }
+        (Some(path), None) => {
+            let (name, mut bytes) = (path.display().to_string(), Vec::new());
+            File::open(path).and_then(|file| file.take(FILE_BYTES_MAX).read_to_end(&mut bytes)).map_err(
+                |error| {
+                    Failure::new(Code::Usage, format!("could not read the key file {name}")).because(&error)
+                },
+            )?;
+            key_in(&name, &bytes).map(Some)
+        }
+        (None, Some(command)) => printed_by(command).await.map(Some),
+    }
+}
+
+/// The command line may have a secret, so no message quotes it. A key service that fails may be back soon, so that is no mistake of usage.
+async fn printed_by(line: &str) -> Result<Key> {
+    let failed = |text: &str| Failure::new(Code::Failed, format!("the key command {text}"));
+    let mut command = Command::new("sh");
+    command.args(["-c", line]).stdin(Stdio::null()).stdout(Stdio::piped()).kill_on_drop(true);
+    let ended = timeout(COMMAND_TIMEOUT, async { command.spawn()?.wait_with_output().await }).await;
+    let ended = ended
+        .map_err(|_| failed("has not ended within a minute"))?
+        .map_err(|error| failed("cannot be run").because(&error))?;
+    if !ended.status.success() {
+        return Err(failed(&format!("has failed, with {}", ended.status)));
+    }
+    let secret = parse(&ended.stdout)
+        .ok_or_else(|| failed("has printed no key: that is 32 bytes, raw, hexadecimal or in Base64"))?;
+    Ok(Key::new(&secret, draw))
+}
+
+fn key_in(name: &str, bytes: &[u8]) -> Result<Key> {
+    let secret = parse(bytes).ok_or_else(|| {
         let failure = Failure::new(Code::Usage, format!("{name} has no key: that is 32 random bytes, as they are, in 64 hexadecimal digits, or in Base64"))
             .hint("`sheaf backup keygen FILE` writes one");
-        match input::text(&bytes) {
+        match input::text(bytes) {
             Ok(_) => failure,
             Err(error) => failure.because(&error),
         }

@@ -34,6 +34,9 @@ pub(super) struct Place {
     /// The key of an encrypted repository, as `backup keygen` writes it. With it, `create` encrypts a new repository.
     #[arg(long, value_name = "FILE", env = key::KEY_FILE_VARIABLE, hide_env_values = true)]
     key_file: Option<PathBuf>,
+    /// A shell command that prints that key, such as a call of a key service.
+    #[arg(long, value_name = "COMMAND", env = key::KEY_COMMAND_VARIABLE, hide_env_values = true)]
+    key_command: Option<String>,
     #[command(flatten)]
     s3: s3::Flags,
 }
@@ -57,7 +60,7 @@ pub(super) struct Storage {
 impl Place {
     /// Opens the repository, and checks the key.
     pub(super) async fn open(&self, if_missing: IfMissing) -> Result<Repository<Storage>> {
-        let key = self.key_file.as_deref().map(key::read).transpose()?;
+        let key = key::load(self.key_file.as_deref(), self.key_command.as_deref()).await?;
         let store = match self.location.split_once("://") {
             None => self.directory(if_missing)?,
             Some((scheme, rest)) if scheme.eq_ignore_ascii_case("s3") => self.s3.bucket(rest)?,

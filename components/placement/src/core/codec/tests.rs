@@ -86,6 +86,11 @@ pub(super) fn settings() -> ClusterSettings {
         restore_revision: 3,
         keyspaces: vec![types::Keyspace { id: 7, name: "shop".to_owned() }],
         restore: Some(Box::new(types::OpenRestore {
+            standby: Some(types::Standby {
+                feed_id: 1,
+                at: types::txn::Timestamp(2),
+                upto: types::txn::Timestamp(3),
+            }),
             stage: types::RestoreStage::Complete,
             owner: 7,
             backup_id: "b".to_owned(),

@@ -59,6 +59,13 @@ impl Tso {
         Tso { bound_ms, last, early_ms: 0, counted_at: Instant::ZERO, origin: (now, last.physical_ms) }
     }
 
+    /// Counts all timestamps of this millisecond as given, and so those before it.
+    pub(crate) fn pass(&mut self, physical_ms: u64, now: Instant) {
+        if self.last.physical_ms < physical_ms {
+            *self = Tso { bound_ms: self.bound_ms, ..Tso::new(physical_ms.min(PHYSICAL_MAX - 1) + 1, now) };
+        }
+    }
+
     /// Takes `count` timestamps, from 1 to [`TSO_BATCH_MAX`], and returns the last. The others precede it with the same
     /// physical part.
     pub(crate) fn take(&mut self, now: Now, count: u32) -> Result<Timestamp, NotNow> {
@@ -155,6 +162,16 @@ mod tests {
         let bound_ms = tso.wanted_bound(at(wall), TSO_WINDOW_MS).expect("a new leader has nothing to give");
         tso.set_bound(bound_ms);
         tso
+    }
+
+    #[test]
+    fn timestamps_pass_those_of_another_cluster_only_under_a_new_bound() {
+        let mut tso = led(0, 5_000);
+        tso.pass(900_000, at(5_000).monotonic);
+        assert_eq!(tso.take(at(5_000), 1), Err(NotNow::Bound));
+        tso.set_bound(tso.wanted_bound(at(5_000), TSO_WINDOW_MS).expect("it has none left"));
+        tso.pass(7, at(5_000).monotonic);
+        assert_eq!(tso.take(at(5_000), 1), Ok(Timestamp { physical_ms: 900_001, logical: 0 }));
     }
 
     #[test]

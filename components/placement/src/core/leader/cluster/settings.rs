@@ -144,7 +144,9 @@ fn record_restore(settings: &mut ClusterSettings, request: &ChangeSettings) -> R
     let refused = |text: &str| Err(Error::Invalid(text.to_owned()));
     let (mut restores, begun) = (settings.restores(), request.begun_restore.as_deref().cloned());
     let has_stage = begun.as_ref().is_some_and(|open| open.stage != types::RestoreStage::Writing);
-    if has_stage && !settings.cluster_version.has(Feature::ClosedRanges) {
+    let has_standby = begun.as_ref().is_some_and(|open| open.standby.is_some());
+    let lacks = |feature| !settings.cluster_version.has(feature);
+    if (has_stage && lacks(Feature::ClosedRanges)) || (has_standby && lacks(Feature::Standbys)) {
         return refused(NEEDS_FINALIZE);
     }
     match request.seen_restore_revision {

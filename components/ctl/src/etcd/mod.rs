@@ -1,8 +1,10 @@
-//! The driver for etcd. It sends each request to the leader, with the timeouts and retries of our client.
+//! A client of etcd, for `key copy` and the load generator. It sends each request to the leader, with the timeouts and retries of our
+//! client.
 //!
 //! A batch is a transaction, and so is a compare-and-swap. Values with a time to live share one lease for each second. Reads
 //! are linearizable.
 
+mod copying;
 mod messages;
 
 use std::{cell::Cell, error::Error as _, time::Duration};
@@ -38,7 +40,7 @@ const MEMBERS: &str = "/etcdserverpb.Cluster/MemberList";
 const LEASE_SHARED_FOR: Duration = Duration::from_secs(1);
 
 /// A client of etcd.
-pub(crate) struct Etcd {
+pub struct Etcd {
     channels: Vec<Channel>,
     /// The place of the channel that gets the requests.
     current: Cell<usize>,
@@ -48,8 +50,8 @@ pub(crate) struct Etcd {
 }
 
 /// The leader, as a member names it.
-pub(crate) struct Leader {
-    pub(crate) id: u64,
+pub struct Leader {
+    pub id: u64,
     /// The place of that member's channel.
     asked: usize,
     version: String,
@@ -64,11 +66,7 @@ enum Effect {
 
 impl Etcd {
     /// Prepares connections to members. It must be called on a runtime.
-    pub(crate) fn new(
-        addresses: &[String],
-        credentials: &Credentials,
-        retry: RetryPolicy,
-    ) -> anyhow::Result<Etcd> {
+    pub fn new(addresses: &[String], credentials: &Credentials, retry: RetryPolicy) -> anyhow::Result<Etcd> {
         let channels =
             addresses.iter().map(|address| credentials.channel(address).map_err(|reason| anyhow!(reason)));
         Ok(Etcd {
@@ -80,14 +78,14 @@ impl Etcd {
     }
 
     /// Sends further requests to the leader, if it is among the members that were named. Returns the version of etcd.
-    pub(crate) async fn follow_leader(&self) -> anyhow::Result<String> {
+    pub async fn follow_leader(&self) -> anyhow::Result<String> {
         let leader = self.find_leader().await?;
         self.current.set(leader.asked);
         Ok(leader.version)
     }
 
     /// Returns the leader, as it says itself or else as another member does.
-    pub(crate) async fn find_leader(&self) -> anyhow::Result<Leader> {
+    pub async fn find_leader(&self) -> anyhow::Result<Leader> {
         let mut known = None;
         for (asked, channel) in self.channels.iter().enumerate() {
             let Ok(status) = self.attempt::<_, Status>(channel, STATUS, Nothing {}).await else { continue };
@@ -101,7 +99,7 @@ impl Etcd {
     }
 
     /// Returns the id of each member that has started, and its address for clients.
-    pub(crate) async fn members(&self) -> Result<Vec<(u64, String)>> {
+    pub async fn members(&self) -> Result<Vec<(u64, String)>> {
         let Members { members } = self.call(MEMBERS, Effect::None, Nothing {}).await?;
         let address = |url: &String| net::address_of(url).to_owned();
         Ok(members
@@ -110,7 +108,7 @@ impl Etcd {
             .collect())
     }
 
-    pub(super) async fn execute(&self, work: Work) -> Result<Reply> {
+    pub async fn execute(&self, work: Work) -> Result<Reply> {
         let written = |_: Nothing| Reply::Written(Outcome::Done);
         match work {
             Work::Get { key } => {
@@ -247,6 +245,8 @@ fn cause_of(status: &tonic::Status) -> Cause {
     let refusals = [
         Code::InvalidArgument,
         Code::NotFound,
+        // The answer is too large, or its revision is compacted.
+        Code::OutOfRange,
         Code::PermissionDenied,
         Code::Unauthenticated,
         Code::Unimplemented,
@@ -269,9 +269,12 @@ fn get(key: Bytes) -> Step {
 }
 
 fn range_of(scan: Scan) -> Range {
-    let [key, end_key] = [scan.range.start_key, scan.range.end_key]
-        .map(|key| if key.is_empty() { Bytes::from_static(&[0]) } else { key });
-    Range { key, end_key, limit: scan.limit.into() }
+    let [key, end_key] = bounds_of(scan.range);
+    Range { key, end_key, limit: scan.limit.into(), revision: 0 }
+}
+
+fn bounds_of(range: types::KeyRange) -> [Bytes; 2] {
+    [range.start_key, range.end_key].map(|key| if key.is_empty() { Bytes::from_static(&[0]) } else { key })
 }
 
 fn pairs(found: Option<RangeAnswer>) -> impl Iterator<Item = (Bytes, Bytes)> {

@@ -18,20 +18,32 @@ pub(super) struct Range {
     /// Zero in a request to delete.
     #[prost(int64, tag = "3")]
     pub(super) limit: i64,
+    /// Zero is the present one.
+    #[prost(int64, tag = "4")]
+    pub(super) revision: i64,
 }
 
 #[derive(Clone, Message)]
-pub(super) struct RangeAnswer {
+pub(crate) struct RangeAnswer {
+    #[prost(message, optional, tag = "1")]
+    pub(crate) header: Option<Header>,
     #[prost(message, repeated, tag = "2")]
-    pub(super) pairs: Vec<KeyValue>,
+    pub(crate) pairs: Vec<KeyValue>,
+    #[prost(bool, tag = "3")]
+    pub(crate) has_more: bool,
 }
 
 #[derive(Clone, Message)]
-pub(super) struct KeyValue {
+pub(crate) struct KeyValue {
     #[prost(bytes = "bytes", tag = "1")]
-    pub(super) key: Bytes,
+    pub(crate) key: Bytes,
+    /// That of its last change.
+    #[prost(int64, tag = "3")]
+    pub(crate) revision: i64,
     #[prost(bytes = "bytes", tag = "5")]
-    pub(super) value: Bytes,
+    pub(crate) value: Bytes,
+    #[prost(int64, tag = "6")]
+    pub(crate) lease: i64,
 }
 
 #[derive(Clone, Message)]
@@ -120,9 +132,11 @@ pub(super) struct Status {
 }
 
 #[derive(Clone, Message)]
-pub(super) struct Header {
+pub(crate) struct Header {
     #[prost(uint64, tag = "2")]
     pub(super) member_id: u64,
+    #[prost(int64, tag = "3")]
+    pub(crate) revision: i64,
 }
 
 #[derive(Clone, Message)]
@@ -137,4 +151,61 @@ pub(super) struct Member {
     pub(super) id: u64,
     #[prost(string, repeated, tag = "4")]
     pub(super) client_urls: Vec<String>,
+}
+
+#[derive(Clone, Message)]
+pub(super) struct Lease {
+    #[prost(int64, tag = "1")]
+    pub(super) id: i64,
+}
+
+#[derive(Clone, Message)]
+pub(super) struct LeaseLeft {
+    /// Negative if the lease has ended.
+    #[prost(int64, tag = "3")]
+    pub(super) seconds: i64,
+}
+
+/// One field is present.
+#[derive(Clone, Message)]
+pub(super) struct WatchRequest {
+    #[prost(message, optional, tag = "1")]
+    pub(super) start: Option<WatchStart>,
+    #[prost(message, optional, tag = "3")]
+    pub(super) progress: Option<Nothing>,
+}
+
+#[derive(Clone, Message)]
+pub(super) struct WatchStart {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub(super) key: Bytes,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub(super) end_key: Bytes,
+    /// The first one whose changes are sent.
+    #[prost(int64, tag = "3")]
+    pub(super) revision: i64,
+}
+
+#[derive(Clone, Message)]
+pub(crate) struct WatchAnswer {
+    #[prost(message, optional, tag = "1")]
+    pub(crate) header: Option<Header>,
+    #[prost(bool, tag = "3")]
+    pub(crate) is_created: bool,
+    #[prost(bool, tag = "4")]
+    pub(crate) is_cancelled: bool,
+    #[prost(int64, tag = "5")]
+    pub(crate) compacted_revision: i64,
+    /// All of a revision come together.
+    #[prost(message, repeated, tag = "11")]
+    pub(crate) events: Vec<Event>,
+}
+
+#[derive(Clone, Message)]
+pub(crate) struct Event {
+    /// An enum whose other value is a put.
+    #[prost(bool, tag = "1")]
+    pub(crate) is_deletion: bool,
+    #[prost(message, optional, tag = "2")]
+    pub(crate) pair: Option<KeyValue>,
 }
