@@ -179,3 +179,25 @@ async fn a_promotion_refuses_a_wrong_repository_and_does_not_lose_the_changes_be
     assert_eq!(standby.client().await?.get("late").await?, Some("1".into()));
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn later_timestamps_are_above_those_of_a_primary_whose_clock_is_ahead() -> Result<()> {
+    let options = || Options { stores: 1, keys: KeyMode::Txn, ..Options::default() };
+    let (mut machines, standby) =
+        (tests::FaultyMachines::start(options()).await?, Cluster::start(options()).await?);
+    machines.restart_ahead(0, 3_600)?;
+    let (primary, place) = (&machines.cluster, repository_of(&standby));
+    primary.ready(0).await?;
+    let (theirs, own) = (primary.client().await?, standby.client().await?);
+    theirs.put("key", "old").await?;
+    let ts = theirs.timestamp().await?;
+    let _saver = spawn(&format!("backup follow {place}"), &cluster_variable(primary))?;
+    let _follower = keep(&standby, &place, "").await?;
+    await_standby(&standby, Timestamp::UNIX_EPOCH).await?;
+    ensure!(own.timestamp().await? < ts);
+    standby.sheaf(&format!("backup promote {place} --yes"), 0).await?;
+    ensure!(own.timestamp().await? > ts && own.get("key").await? == Some("old".into()));
+    own.put("key", "new").await?;
+    assert_eq!(own.get("key").await?, Some("new".into()));
+    Ok(())
+}

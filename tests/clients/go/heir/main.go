@@ -31,7 +31,10 @@ func main() {
 		changes := map[int]int{payer: -payer, (payer + 1) % accounts: payer}
 		for at := 0; at < accounts; at++ {
 			key := []byte(fmt.Sprintf("account-%02d", at))
-			balance := must(strconv.Atoi(string(must(txn.Get(ctx, key)))))
+			// The result of Get differs between releases.
+			found := must(txn.Iter(key, append(key[:len(key):len(key)], 0)))
+			balance := must(strconv.Atoi(string(found.Value())))
+			found.Close()
 			sum += balance
 			must(0, txn.Set(key, []byte(strconv.Itoa(balance+changes[at]))))
 		}
