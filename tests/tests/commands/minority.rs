@@ -56,10 +56,12 @@ async fn every_reading_command_answers_without_a_majority_and_names_the_age() ->
     reading
         .retain(|command| command.has_flag("--watch") && !["bench", "backup"].contains(&&*command.path[0]));
     ensure!(reading.len() > 20, "the help is not read any more");
+    let source = Cluster::start(Options { stores: 1, ..Options::default() }).await?;
     // The verbs of one noun go in order, because one may read the file of another.
     let nouns = reading.chunk_by(|one, other| one.path[0] == other.path[0]).map(async |verbs| {
         for example in verbs.iter().flat_map(|verb| verb.examples()) {
             let line = example.replace("127.0.0.1:20160", &cluster.addresses()[0]);
+            let line = line.replace("127.0.0.1:20168", &source.addresses()[0]);
             let ended = run(&cluster, folder.path(), &line).await?;
             ensure!(has_answered(&verbs[0].path[0], &ended), "{line}: {ended:?}");
         }

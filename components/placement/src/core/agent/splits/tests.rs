@@ -270,7 +270,7 @@ fn an_unknown_region_and_one_without_a_leader_differ() {
     }
     assert!(matches!(
         bench.answer_of(&number),
-        Some(Err(Error::Unavailable { reason })) if reason.contains("no leader")
+        Some(Err(Error::Unready { region_id: RegionId(2), reason })) if reason.contains("no leader")
     ));
 }
 
