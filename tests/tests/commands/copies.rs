@@ -18,6 +18,7 @@ async fn a_copy_resumes_after_a_kill_and_a_comparison_names_each_difference() ->
     theirs.batch_put((0..3_000).map(|number| (format!("a/{number:04}"), "x".repeat(1_000)))).await?;
     source.sheaf("key put a/brief 1 --ttl 1h --yes", 0).await?;
     own.put("b", "own").await?;
+    target.split_at(&["a/0100", "a/0100x", "a/2000"]).await?;
     let before = theirs.checksum(KeyRange::ALL).await?;
     let flags = format!("--source {} --prefix a/ --system tikv --source-keys raw-ttl", source.addresses()[0]);
     let slow = Running::start(&target, &format!("key copy {flags} --rate 64KiB --yes"))?;

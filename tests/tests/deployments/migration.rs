@@ -62,3 +62,36 @@ async fn an_application_moves_from_etcd_and_back() -> Result<()> {
     );
     run(&format!("etcdctl put app/later 2\n{compare}")).map(drop)
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_lease_that_is_renewed_outlasts_a_slow_comparison() -> Result<()> {
+    let options = Options { stores: 1, keys: client::KeyMode::Keyspaces, ..Options::default() };
+    let cluster = Cluster::start(options).await?;
+    let (folder, address) = (cluster.folder(), free_address()?);
+    let _etcd = start_etcd(folder, &address, &free_address()?)?;
+    let run = |lines: &str| shell(folder, &format!("export ETCDCTL_ENDPOINTS={address}\n{lines}"));
+    let values =
+        r#"for at in $(seq 10 39); do head -c 20000 /dev/zero | tr '\0' x | etcdctl put "m$at"; done"#;
+    eventually("etcd", TIMEOUT, async || run(values).map(drop)).await?;
+    let flags = format!("--source {address} --system etcd --keyspace DEFAULT --kind txn");
+    cluster.sheaf(&format!("key copy {flags} --yes"), 0).await?;
+    let lease = run("etcdctl lease grant 7 | cut -d ' ' -f 2")?;
+    let mut renewal = Command::new("etcdctl");
+    let _renewal = Child::start(
+        renewal.args(["--endpoints", &address, "lease", "keep-alive", lease.trim()]),
+        &folder.join("renewal.log"),
+    )?;
+    run(&format!("etcdctl put a 1 --lease {0}; etcdctl put z 1 --lease {0}", lease.trim()))?;
+    assert_eq!(cluster.json(&format!("key compare {flags} --rate 64KiB"), 11).await?["differing"], 2);
+    // Transactions have no TTL, and a run that writes nothing says so too.
+    for _ in 0..2 {
+        ensure!(
+            cluster
+                .sheaf(&format!("key copy {flags} --replace --yes"), 11)
+                .await?
+                .error
+                .contains("2 keys had a TTL")
+        );
+    }
+    cluster.sheaf(&format!("key compare {flags}"), 0).await.map(drop)
+}

@@ -2,6 +2,7 @@
 //! no record of its progress, and every run that ends leaves one snapshot of the source.
 
 mod follow;
+mod own;
 mod source;
 
 use std::{
@@ -10,15 +11,19 @@ use std::{
     time::{Duration, Instant},
 };
 
+use backup::Reader;
 use client::{Bytes, Client, KeyRange, core::Work};
 use futures::TryStreamExt;
 use serde_json::json;
 use types::{StoredPair, WallTime, size::KEY_BYTES_MAX};
 
-use self::source::{Keys, Page, Snapshot, Source, SourceArgs, System};
+use self::{
+    own::Own,
+    source::{Page, Snapshot, Source, SourceArgs, System},
+};
 use crate::{
     Changing, Code, Context, Failure, Result,
-    backup::parse_rate,
+    backup::{parse_rate, stores::Cluster},
     key_format::{KeyFormat, RangeArgs},
     keyspace_args::KeyspaceArgs,
     output::{Answer, Reading},
@@ -31,8 +36,6 @@ use crate::{
 
 /// The pages under way.
 const PAGES_MAX: usize = 4;
-/// The keys of this cluster that are read at a time.
-const OWN_PAIRS_MAX: u32 = 1_024;
 /// Both systems round TTLs, and a page takes time.
 const EXPIRY_SLACK_MS: u64 = 10_000;
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
@@ -86,7 +89,9 @@ pub struct CompareArgs {
 /// A range in both clusters.
 struct Sides {
     source: Source,
-    own: Keys,
+    own: Own,
+    /// The first key that this cluster had in the range.
+    first_key: Option<Bytes>,
     range: KeyRange,
     bytes_per_second: u64,
     format: KeyFormat,
@@ -113,9 +118,7 @@ pub(super) async fn copy(args: CopyArgs) -> Result<Code> {
             .hint("repeat the copy with --replace"));
     }
     let sides = Box::pin(args.subject.connect(&args.changing.endpoints.context()?)).await?;
-    let first = patiently("read the keys", async || sides.own.client.scan_keys(sides.range.clone(), 1).await)
-        .await?
-        .pop();
+    let first = sides.first_key.clone();
     if let Some(key) = first.as_ref().filter(|_| !args.replace) {
         let text = format!(
             "nothing was done: the cluster has keys in the range, such as \"{}\"",
@@ -181,12 +184,7 @@ pub(super) async fn compare(CompareArgs { subject, limit, reading }: CompareArgs
             }
             Ok(())
         };
-        Box::pin(sides.walk(
-            sides.source.snapshot(&sides.range, true).await?,
-            sides.own.snapshot().await?,
-            note,
-        ))
-        .await?;
+        Box::pin(sides.walk(sides.source.snapshot(&sides.range, true).await?, note)).await?;
         let rows = Vec::from_iter(named.take().into_iter().map(|(key, how)| (sides.format.show(&key), how)));
         let (read_count, count) = (sides.tally.get().read_count, count.get());
         let head = match count {
@@ -226,7 +224,9 @@ pub(super) async fn compare(CompareArgs { subject, limit, reading }: CompareArgs
 impl Subject {
     async fn connect(&self, context: &Context) -> Result<Sides> {
         let range = self.range.filled(self.key_format)?;
-        let own = Keys::of_sheaf(self.keyspace.client(context).await?);
+        let own = Box::pin(Own::connect(context, &self.keyspace)).await?;
+        let first_key =
+            patiently("read the keys", async || own.client.scan_keys(range.clone(), 1).await).await?.pop();
         let source = Box::pin(self.source.connect(&self.keyspace)).await?;
         if matches!(&source, Source::Regions(keys) if keys.client.cluster_id() == own.client.cluster_id()) {
             return Err(Failure::new(Code::Refused, "nothing was done: the source is this cluster")
@@ -235,6 +235,7 @@ impl Subject {
         Ok(Sides {
             source,
             own,
+            first_key,
             range,
             bytes_per_second: self.rate,
             format: self.key_format,
@@ -251,7 +252,7 @@ impl Sides {
             let changes = differences.into_iter().map(|(key, (_, pair))| (key, pair));
             self.write(if was_empty { &loading } else { &self.own.client }, changes, read_at).await
         };
-        self.walk(snapshot, Snapshot::None, write).await?;
+        self.walk(snapshot, write).await?;
         let Tally { read_count, read_bytes, written_count, deleted_count, .. } = self.tally.get();
         let (keys, [written, deleted]) =
             (units::counted(read_count, "key"), [written_count, deleted_count].map(units::count));
@@ -266,14 +267,13 @@ impl Sides {
     async fn walk(
         &self,
         snapshot: Snapshot,
-        own: Snapshot,
         take: impl AsyncFn(Differences, bool, WallTime) -> Result<()>,
     ) -> Result<()> {
         let (mut shown_at, take) = (Instant::now(), &take);
         let pages =
             self.source.pages(self.range.clone(), snapshot, self.bytes_per_second).inspect_ok(|page| {
                 let is_lasting = |pair: &&StoredPair| {
-                    !self.own.has_ttls && pair.expires.is_some_and(|end| end > page.read_at)
+                    !self.own.has_ttls() && pair.expires.is_some_and(|end| end > page.read_at)
                 };
                 self.tally.update(|it| Tally {
                     read_count: it.read_count + page.pairs.len() as u64,
@@ -289,23 +289,33 @@ impl Sides {
                     shown_at = Instant::now();
                 }
             });
-        pages.try_for_each_concurrent(PAGES_MAX, |page| Box::pin(self.compare_page(page, own, take))).await
+        let reader = self.own.reader(&self.range);
+        let walked = pages
+            .try_for_each_concurrent(PAGES_MAX, |page| Box::pin(self.compare_page(page, &reader, take)))
+            .await;
+        reader.close().await;
+        walked
     }
 
     async fn compare_page(
         &self,
         page: Page,
-        own: Snapshot,
+        reader: &Reader<'_, Cluster>,
         take: &impl AsyncFn(Differences, bool, WallTime) -> Result<()>,
     ) -> Result<()> {
-        let (mut wanted, mut rest) = (page.pairs.into_iter().peekable(), Some(page.range));
+        let (mut wanted, mut rest) = (page.pairs.into_iter().peekable(), Some(self.own.stored(&page.range)));
         while let Some(range) = rest.filter(|range| !range.is_empty()) {
-            let (here, behind) = self.own.page(&range, OWN_PAIRS_MAX, own).await?;
-            let theirs = std::iter::from_fn(|| wanted.next_if(|pair| here.range.contains_key(&pair.key)));
-            let was_empty = here.pairs.is_empty();
-            take(differences(theirs, &here.pairs, self.own.has_ttls, page.read_at), was_empty, page.read_at)
-                .await?;
-            rest = behind;
+            let (here, behind) = self.own.page(reader, range).await?;
+            rest = behind.filter(|range| !range.is_empty());
+            let is_due =
+                |pair: &StoredPair| rest.is_none() || here.last().is_some_and(|last| pair.key <= last.key);
+            let theirs = std::iter::from_fn(|| wanted.next_if(is_due));
+            take(
+                differences(theirs, &here, self.own.has_ttls(), page.read_at),
+                here.is_empty(),
+                page.read_at,
+            )
+            .await?;
         }
         Ok(())
     }
@@ -331,7 +341,7 @@ impl Sides {
                 return Err(Failure::new(Code::Refused, text)
                     .hint("copy the ranges before and behind it, with --from and --to"));
             }
-            pair.ttl_seconds *= u64::from(self.own.has_ttls);
+            pair.ttl_seconds *= u64::from(self.own.has_ttls());
             pairs.push(pair);
         }
         (tally.written_count, tally.deleted_count) = (pairs.len() as u64, keys.len() as u64);

@@ -66,7 +66,7 @@ pub(super) enum Source {
 pub(super) struct Keys {
     pub(super) client: Client,
     /// TiKV without TTLs does not survive a question for one.
-    pub(super) has_ttls: bool,
+    has_ttls: bool,
 }
 
 /// The moment at which a source is read.
@@ -113,7 +113,7 @@ impl SourceArgs {
                 if client.key_mode() == KeyMode::Keyspaces {
                     client = Box::pin(keyspace.enter(&context, client)).await?;
                 }
-                Ok(Source::Regions(Keys::of_sheaf(client)))
+                Ok(Source::Regions(Keys { has_ttls: !client.is_transactional(), client }))
             }
             (System::Tikv, keys) => {
                 let key_mode = if keys == Some(TikvKeys::Txn) { KeyMode::Txn } else { KeyMode::Raw };
@@ -180,10 +180,6 @@ impl Source {
 }
 
 impl Keys {
-    pub(super) fn of_sheaf(client: Client) -> Keys {
-        Keys { has_ttls: !client.is_transactional(), client }
-    }
-
     pub(super) async fn snapshot(&self) -> Result<Snapshot> {
         if !self.client.is_transactional() {
             return Ok(Snapshot::None);
@@ -192,7 +188,7 @@ impl Keys {
     }
 
     /// Returns the first page of a range, and the rest of the range if there may be more.
-    pub(super) async fn page(
+    async fn page(
         &self,
         range: &KeyRange,
         limit: u32,
