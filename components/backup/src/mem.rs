@@ -13,17 +13,20 @@ use bytes::Bytes;
 use futures::FutureExt;
 use types::{
     BackupPeer, BackupRead, CutReport, CutStep, Epoch, Index, Instant, KeyRange, LogEnd, LogPosition,
-    OpenRestore, Page, Pair, PeerId, PeerIdentity, PeerRole, Region, RegionId, RegionRoute, Restores,
+    OpenRestore, Page, Pair, PeerId, PeerIdentity, PeerRole, Random, Region, RegionId, RegionRoute, Restores,
     StoreId, StoredPair, WallTime, txn::Timestamp,
 };
 
-use crate::{Error, Objects, Result, Stores, Target};
+use crate::{Error, Objects, Repository, Result, Stores, Target, finish_promotion};
 
 const ONLY_PEER: PeerIdentity = PeerIdentity { id: PeerId(1), store_id: StoreId(1), role: PeerRole::Voter };
 const PAGE_PAIRS: usize = 64;
 
 /// Pairs by their keys.
 pub type Pairs = BTreeMap<Bytes, StoredPair>;
+
+/// The mean number of chances from one fault to the next.
+const FAULT_PERIOD: u64 = 12;
 
 /// Objects in a map. Clones share it. Each call yields once, so that its caller can be overtaken or dropped there.
 #[derive(Clone, Default)]
@@ -43,9 +46,15 @@ pub struct MemCluster {
     pub fence: Cell<u64>,
     /// True while the fence keeps clients out.
     pub is_closed: Cell<bool>,
+    /// With this, some writes of keys and of the record fail: before their effect, after it, or with an effect that comes later.
+    pub faults: RefCell<Option<Random>>,
+    /// The writes that are still under way, with their owners.
+    late: RefCell<Vec<(u64, Write)>>,
     applied: Cell<Index>,
     last_id: Cell<u64>,
 }
+
+type Write = Rc<dyn Fn(&mut Pairs)>;
 
 /// Lets the caller poll other futures first.
 pub async fn yield_once() {
@@ -89,13 +98,36 @@ impl MemCluster {
         WallTime(self.now.get().0 / 1_000_000)
     }
 
-    async fn change(&self, owner: u64, change: impl FnOnce(&mut Pairs)) -> Result<()> {
+    /// Lets the writes arrive whose callers have had an error.
+    pub fn deliver_late(&self) {
+        self.late.take().iter().for_each(|(owner, write)| drop(self.apply(*owner, write)));
+    }
+
+    fn has_fault(&self) -> bool {
+        self.faults.borrow_mut().as_mut().is_some_and(|random| random.below(FAULT_PERIOD) == 0)
+    }
+
+    async fn change(&self, owner: u64, write: impl Fn(&mut Pairs) + 'static) -> Result<()> {
         yield_once().await;
+        let write: Write = Rc::new(write);
+        if self.has_fault() {
+            self.late.borrow_mut().push((owner, write));
+            return Err(Error::port("the write has no answer"));
+        }
+        let applied = self.apply(owner, &write);
+        if self.has_fault() {
+            self.deliver_late();
+            return Err(Error::port("the answer is lost"));
+        }
+        applied
+    }
+
+    fn apply(&self, owner: u64, write: &Write) -> Result<()> {
         if (1..self.fence.get()).contains(&owner) {
             return Err(Error::port("the write is fenced"));
         }
         self.applied.update(Index::next);
-        change(&mut self.pairs.borrow_mut());
+        write(&mut self.pairs.borrow_mut());
         Ok(())
     }
 }
@@ -193,10 +225,11 @@ impl Target for MemCluster {
     async fn record(&self, seen: &Restores, open: Option<OpenRestore>) -> Result<Restores> {
         yield_once().await;
         let mut restores = self.restores.borrow_mut();
-        restores
-            .compare_and_set(seen.revision, open)
+        let is_recorded = !self.has_fault() && restores.compare_and_set(seen.revision, open);
+        let is_answered = is_recorded && !self.has_fault();
+        is_answered
             .then(|| restores.clone())
-            .ok_or_else(|| Error::port("the record has changed"))
+            .ok_or_else(|| Error::port("the record has changed, or has no answer"))
     }
 
     fn closes_ranges(&self) -> bool {
@@ -228,15 +261,41 @@ impl Target for MemCluster {
             let expires = (ttl_seconds > 0).then(|| WallTime(self.wall().0 + 1_000 * ttl_seconds));
             (key.clone(), StoredPair { key, value, expires })
         });
-        self.change(restore.owner, |pairs| pairs.extend(stored)).await
+        let stored = Vec::from_iter(stored);
+        self.change(restore.owner, move |pairs| pairs.extend(stored.iter().cloned())).await
     }
 
     async fn remove(&self, restore: &OpenRestore, keys: Vec<Bytes>) -> Result<()> {
-        self.change(restore.owner, |pairs| keys.iter().for_each(|key| drop(pairs.remove(key)))).await
+        self.change(restore.owner, move |pairs| keys.iter().for_each(|key| drop(pairs.remove(key)))).await
     }
 
     async fn delete(&self, restore: &OpenRestore, range: KeyRange) -> Result<()> {
-        self.change(restore.owner, |pairs| pairs.retain(|key, _| !range.contains_key(key))).await
+        self.change(restore.owner, move |pairs| pairs.retain(|key, _| !range.contains_key(key))).await
+    }
+}
+
+/// Promotes a standby as an operator would, who repeats the command after a fault. Returns its time.
+pub async fn promote(repository: &Repository<MemObjects>, standby: &MemCluster) -> Result<Timestamp> {
+    let mut at = None;
+    loop {
+        let seen = standby.restores().await?;
+        if let Some(at) = at.filter(|_| seen.open.is_none()) {
+            standby.deliver_late();
+            return Ok(at);
+        }
+        let attempt = async {
+            if finish_promotion(standby, &seen).await? {
+                return Ok(());
+            }
+            let mut follower = repository.follower(standby, seen).await?;
+            at = Some(follower.catch_up().await?);
+            follower.promote().await
+        };
+        match Box::pin(attempt).await {
+            Ok(()) => {}
+            Err(Error::Port(_) | Error::RestoreChanged) if standby.faults.borrow().is_some() => {}
+            Err(error) => return Err(error),
+        }
     }
 }
 

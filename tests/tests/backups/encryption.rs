@@ -71,3 +71,22 @@ async fn a_key_changes_and_comes_from_a_command() -> Result<()> {
     assert_eq!(client.get("key").await?, Some("old".into()));
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_continuous_backup_stops_when_its_key_is_replaced() -> Result<()> {
+    let cluster = start(1).await?;
+    let place = repository_of(&cluster);
+    let [old, new] = ["old", "new"].map(|name| format!("{place}-{name}.key"));
+    for file in [&old, &new] {
+        alone(&format!("backup keygen {file}"), 0).await?;
+    }
+    let saver = spawn(&format!("backup follow {place} --key-file {old}"), &cluster_variable(&cluster))?;
+    continuous::await_saved(&format!("{place} --key-file {old}")).await?;
+    alone(&format!("backup rekey {place} --key-file {old} --new-key-file {new} --yes"), 0).await?;
+    ensure!(end(saver, 5).await?.error.contains("the key is wrong"));
+    cluster.client().await?.put("key", "late").await?;
+    cluster.sheaf(&format!("backup follow {place} --key-file {new} --exit-after 2s"), 0).await?;
+    cluster.sheaf(&format!("backup restore {place} --key-file {new} --at latest --replace --yes"), 0).await?;
+    assert_eq!(cluster.client().await?.get("key").await?, Some("late".into()));
+    Ok(())
+}

@@ -360,7 +360,15 @@ async fn take_over(
     seen: &Restores,
     open: &OpenRestore,
 ) -> Result<Restores> {
-    unless_changed(cluster, seen, cluster.record(seen, Some(open.clone())).await).await
+    let recorded = cluster.record(seen, Some(open.clone())).await;
+    // The answer may be lost, and the record written.
+    if recorded.is_err()
+        && let Ok(present) = cluster.restores().await
+        && present.open.as_ref() == Some(open)
+    {
+        return Ok(present);
+    }
+    unless_changed(cluster, seen, recorded).await
 }
 
 /// Names another command as the cause of a failure, if it has changed the record.

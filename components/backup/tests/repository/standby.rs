@@ -2,7 +2,7 @@
 
 use std::{cell::RefCell, convert::Infallible, io::Cursor};
 
-use backup::{StandbyEvent, Stores};
+use backup::StandbyEvent;
 
 use super::{changes::Followed, *};
 
@@ -40,12 +40,7 @@ impl Sites {
 
     /// Returns the time of the promotion, whose keys it has checked.
     fn promote(&self, standby: &MemCluster) -> Result<WallTime> {
-        let repository = self.primary.repository();
-        let at = block_on(async {
-            let mut follower = repository.follower(standby, standby.restores().await?).await?;
-            let at = follower.catch_up().await?;
-            follower.promote().await.map(|()| at.time())
-        })?;
+        let at = block_on(backup::mem::promote(&self.primary.repository(), standby))?.time();
         let states = self.primary.states.borrow();
         assert!(
             Some(&*standby.pairs.borrow()) == states.range(..at).last().map(|(_, pairs)| pairs),
@@ -74,6 +69,38 @@ fn a_command_that_is_killed_at_any_step_leaves_the_newest_time_within_reach() ->
         "{events:?}"
     );
     Ok(())
+}
+
+#[test]
+fn lost_and_late_writes_end_a_command_only_so_that_it_tries_again() -> Result<()> {
+    for seed in 0..20 {
+        let sites = Sites::default();
+        sites.standby.faults.replace(Some(Random::new(seed)));
+        for _ in 0..8 {
+            sites.primary.follow(1, 2);
+            let ended = run_for(300, sites.command());
+            assert!(matches!(ended, None | Some(Err(Error::Port(_)))), "{seed}: {ended:?}");
+            assert!(!matches!(sites.is_current(), Ok(false)), "{seed}");
+        }
+        sites.standby.faults.take();
+        assert!(run_for(LONG, sites.command()).is_none() && sites.is_current()?, "{seed}");
+    }
+    Ok(())
+}
+
+#[test]
+fn a_step_writes_no_change_of_the_step_before() {
+    let sites = Sites::new();
+    for _ in 0..20 {
+        let reached = sites.primary.windows()[0].to;
+        sites.standby.pairs.take();
+        sites.primary.follow(1, 1);
+        assert!(run_for(300, sites.command()).is_none());
+        // Each value is the time of its write.
+        let is_new =
+            |value: &Bytes| String::from_utf8_lossy(value).parse().is_ok_and(|at| WallTime(at) >= reached);
+        assert!(sites.standby.pairs.borrow().values().all(|pair| is_new(&pair.value)));
+    }
 }
 
 #[test]

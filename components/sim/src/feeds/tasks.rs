@@ -4,8 +4,8 @@ use std::{future::ready, io::Cursor, pin::pin, rc::Rc, time::Duration};
 
 use backup::{
     CreateOptions, Error, FollowEvent, Guarantee, Origin, Progress, Repository, RestoreOptions, Retention,
-    Source, Stores as _, Times,
-    mem::{MemCluster, MemObjects, run_for},
+    Source, Times,
+    mem::{MemCluster, MemObjects, promote, run_for},
 };
 use futures::future::select;
 use placement::ChangeSettings;
@@ -121,7 +121,7 @@ async fn restore(
     Ok(())
 }
 
-/// Lets the standby's command live a few times, and promotes a copy of the standby after each of its deaths.
+/// Lets the standby's command live a few times among lost and late writes, and promotes a copy of the standby after each of its deaths.
 async fn follow_and_promote(
     shared: &Shared,
     repository: &Repository<MemObjects>,
@@ -131,6 +131,7 @@ async fn follow_and_promote(
     let windows = repository.timeline(&repository.catalog(None).await?, Times::All).await?.offered();
     let (options, mut random) =
         (RestoreOptions { region_bytes: u64::MAX, ..RestoreOptions::default() }, Random::new(now.0));
+    standby.faults.replace(Some(Random::new(random.draw())));
     for _ in 0..LIVES_OF_STANDBY {
         let command = async {
             if standby.restores.borrow().open.is_none() {
@@ -141,16 +142,11 @@ async fn follow_and_promote(
                 .await
         };
         match run_for(random.below(POLLS_OF_STANDBY_MAX), command) {
-            None | Some(Err(Error::NotCovered(_))) => {}
+            None | Some(Err(Error::NotCovered(_) | Error::Port(_))) => {}
             Some(Err(error)) => return Err(error),
         }
         let promoted = standby.clone();
-        let promotion = async {
-            let mut follower = repository.follower(&promoted, promoted.restores().await?).await?;
-            let at = follower.catch_up().await?;
-            follower.promote().await.map(|()| at)
-        };
-        match Box::pin(promotion).await {
+        match promote(repository, &promoted).await {
             Ok(at) if windows.iter().any(|it| (it.from..=it.to.min(now)).contains(&at.time())) => {
                 shared.restored.borrow_mut().push((at.previous(), promoted.pairs.take()));
                 shared.counts.update(|it| FeedCounts { promotions: it.promotions + 1, ..it });
