@@ -202,8 +202,8 @@ fn nothing_moves_while_all_links_are_narrow_alike() -> Result<(), Violation> {
 fn a_snapshot_crosses_a_narrow_link_once() -> Result<(), Violation> {
     let mut scene = begin_in(machines(1, HOST_COUNT, short_logs()), 1, 1)?;
     set_cut_off(&mut scene, VICTIM, true);
-    pass(&mut scene, Duration::from_secs(3))?;
-    // Each chunk takes longer than a transfer may stall.
+    // The values come at once, because the leader may take the snapshot as soon as it has truncated its log. Each chunk takes longer
+    // than a transfer may stall.
     let command = |number: u8| {
         Command::Put(Pair { key: vec![0, number].into(), value: vec![7; 600_000].into(), ttl_seconds: 0 })
     };
@@ -212,7 +212,7 @@ fn a_snapshot_crosses_a_narrow_link_once() -> Result<(), Violation> {
             |context| CallBody::Write(context, Request { session: None, owner: 0, command: command(number) });
         call_leader(&mut scene, &Bytes::from_static(&[0]), write)?;
     }
-    pass(&mut scene, Duration::from_secs(5))?;
+    pass(&mut scene, Duration::from_secs(8))?;
     set_cut_off(&mut scene, VICTIM, false);
     impair(&mut scene, VICTIM, Flaw::Narrow(50_000));
     let before = scene.world.counters().chunk_bytes;
