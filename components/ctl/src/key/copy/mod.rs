@@ -277,7 +277,7 @@ impl Sides {
                 };
                 self.tally.update(|it| Tally {
                     read_count: it.read_count + page.pairs.len() as u64,
-                    read_bytes: it.read_bytes + page.pairs.iter().map(StoredPair::size_bytes).sum::<u64>(),
+                    read_bytes: it.read_bytes + page.size_bytes(),
                     lasting_count: it.lasting_count + page.pairs.iter().filter(is_lasting).count() as u64,
                     ..it
                 });

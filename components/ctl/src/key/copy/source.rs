@@ -149,33 +149,64 @@ impl Source {
         snapshot: Snapshot,
         bytes_per_second: u64,
     ) -> impl Stream<Item = Result<Page>> {
-        let (began, page_bytes) = (
-            Instant::now(),
-            if bytes_per_second == 0 { PAGE_BYTES } else { PAGE_BYTES.min(bytes_per_second) },
-        );
+        let first =
+            Reading { rest: Some(range), limit: PAGE_PAIRS.0, prefix_len: 0, pacer: Pacer::default() };
+        let began = Instant::now();
         let now = move || types::Instant::ZERO + began.elapsed();
-        stream::try_unfold(
-            (Some(range), PAGE_PAIRS.0, Pacer::default()),
-            move |(rest, mut limit, mut pacer)| async move {
-                let Some(rest) = rest.filter(|rest| !rest.is_empty()) else { return Ok(None) };
-                sleep(pacer.ready_at().since(now().min(pacer.ready_at()))).await;
-                let (page, rest) = loop {
-                    let read = match self {
-                        Source::Regions(keys) => keys.page(&rest, limit, snapshot).await,
-                        Source::Etcd(etcd) => etcd_page(etcd, &rest, limit, snapshot).await,
-                    };
-                    match read {
-                        // The values may have become much larger.
-                        Err(failure) if limit > 1 && failure.code() == Code::Refused => limit = 1,
-                        read => break read?,
-                    }
+        let page_bytes = if bytes_per_second == 0 { PAGE_BYTES } else { PAGE_BYTES.min(bytes_per_second) };
+        stream::try_unfold(first, move |mut reading| async move {
+            let Some(range) = reading.next_range() else { return Ok(None) };
+            sleep(reading.pacer.ready_at().since(now().min(reading.pacer.ready_at()))).await;
+            let page = loop {
+                let read = match self {
+                    Source::Regions(keys) => keys.page(&range, reading.limit, snapshot).await,
+                    Source::Etcd(etcd) => etcd_page(etcd, &range, reading.limit, snapshot).await,
                 };
-                let bytes: u64 = page.pairs.iter().map(StoredPair::size_bytes).sum();
-                pacer.charge_bytes(now(), bytes, bytes_per_second);
-                let fitting = u32::try_from(u64::from(limit) * page_bytes / bytes.max(1)).unwrap_or(u32::MAX);
-                Ok(Some((page, (rest, fitting.clamp(1, PAGE_PAIRS.1.min(8 * limit)), pacer))))
-            },
-        )
+                match read {
+                    // The values may have become much larger.
+                    Err(failure) if reading.limit > 1 && failure.code() == Code::Refused => reading.limit = 1,
+                    read => break read?,
+                }
+            };
+            reading.pacer.charge_bytes(now(), page.size_bytes(), bytes_per_second);
+            reading.on_page(&page, page.range != range, page_bytes);
+            Ok(Some((page, reading)))
+        })
+    }
+}
+
+/// The progress through a range.
+struct Reading {
+    rest: Option<KeyRange>,
+    limit: u32,
+    /// The next request ends with the keys that share so many bytes with its start. etcd counts all keys of a request's range, whatever
+    /// its limit is, so requests for the whole rest would take quadratic time.
+    prefix_len: usize,
+    pacer: Pacer,
+}
+
+impl Reading {
+    fn next_range(&self) -> Option<KeyRange> {
+        let rest = self.rest.as_ref().filter(|rest| !rest.is_empty())?;
+        Some(rest.intersection(&KeyRange::with_prefix(&rest.start_key[..self.prefix_len])))
+    }
+
+    fn on_page(&mut self, page: &Page, is_full: bool, page_bytes: u64) {
+        let start_key = page.range.end_key.clone();
+        let shared =
+            page.pairs.first().filter(|_| is_full).map(|first| {
+                first.key.iter().zip(&start_key).take_while(|(one, other)| one == other).count()
+            });
+        self.prefix_len = shared.unwrap_or_else(|| self.prefix_len.saturating_sub(1)).min(start_key.len());
+        self.rest = self
+            .rest
+            .take()
+            .filter(|rest| rest.end_key != start_key)
+            .map(|rest| KeyRange { start_key, ..rest });
+        if let Some(fitting) = (page.pairs.len() as u64 * page_bytes).checked_div(page.size_bytes()) {
+            self.limit =
+                u32::try_from(fitting).unwrap_or(u32::MAX).clamp(1, PAGE_PAIRS.1.min(8 * self.limit));
+        }
     }
 }
 
@@ -187,13 +218,8 @@ impl Keys {
         patiently("get a timestamp", async || self.client.timestamp().await).await.map(Snapshot::Timestamp)
     }
 
-    /// Returns the first page of a range, and the rest of the range if there may be more.
-    async fn page(
-        &self,
-        range: &KeyRange,
-        limit: u32,
-        snapshot: Snapshot,
-    ) -> Result<(Page, Option<KeyRange>)> {
+    /// Returns the first page of a range.
+    async fn page(&self, range: &KeyRange, limit: u32, snapshot: Snapshot) -> Result<Page> {
         let client = &self.client;
         let scan = async || {
             let Snapshot::Timestamp(ts) = snapshot else { return client.scan(range.clone(), limit).await };
@@ -217,12 +243,7 @@ impl Keys {
     }
 }
 
-async fn etcd_page(
-    etcd: &Etcd,
-    range: &KeyRange,
-    limit: u32,
-    snapshot: Snapshot,
-) -> Result<(Page, Option<KeyRange>)> {
+async fn etcd_page(etcd: &Etcd, range: &KeyRange, limit: u32, snapshot: Snapshot) -> Result<Page> {
     let Snapshot::Revision { number, has_ttls } = snapshot else {
         unreachable!("etcd is read at a revision")
     };
@@ -250,11 +271,47 @@ fn in_seconds(seconds: u64) -> WallTime {
 
 impl Page {
     /// `last` is the key at which the limit has ended the read, if it has.
-    fn of(range: &KeyRange, last: Option<Bytes>, pairs: Vec<StoredPair>) -> (Page, Option<KeyRange>) {
-        let read_at = WallTime(Moment::now().0);
-        let Some(last) = last else { return (Page { range: range.clone(), pairs, read_at }, None) };
-        let behind = Bytes::from([&last[..], &[0]].concat());
-        let page = Page { range: KeyRange::new(range.start_key.clone(), behind.clone()), pairs, read_at };
-        (page, Some(KeyRange::new(behind, range.end_key.clone())))
+    fn of(range: &KeyRange, last: Option<Bytes>, pairs: Vec<StoredPair>) -> Page {
+        let end_key = last.map_or_else(|| range.end_key.clone(), |last| [&last[..], &[0]].concat().into());
+        Page { range: KeyRange { end_key, ..range.clone() }, pairs, read_at: WallTime(Moment::now().0) }
+    }
+
+    pub(super) fn size_bytes(&self) -> u64 {
+        self.pairs.iter().map(StoredPair::size_bytes).sum()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn pages_cover_every_key_once_and_their_ranges_have_few_more() {
+        let numbered = (0..200_000).map(|number| format!("app/{number:07}").into_bytes());
+        let odd =
+            [&b"\0"[..], b"app", b"app/", b"b\xff\xff", b"b\xff\xff\0", b"\xff\xff"].map(<[u8]>::to_vec);
+        let keys = Vec::from_iter(BTreeSet::from_iter(numbered.chain(odd).map(Bytes::from)));
+        let mut reading =
+            Reading { rest: Some(KeyRange::ALL), limit: 1, prefix_len: 0, pacer: Pacer::default() };
+        let (mut read, mut counted, mut end_key) = (Vec::new(), 0, Bytes::new());
+        while let Some(range) = reading.next_range() {
+            assert_eq!(range.start_key, end_key);
+            let rest = &keys[keys.partition_point(|key| *key < range.start_key)..];
+            let within = &rest[..rest.partition_point(|key| range.contains_key(key))];
+            let found = &within[..within.len().min(reading.limit as usize)];
+            let pairs =
+                found.iter().map(|key| StoredPair { key: key.clone(), value: Bytes::new(), expires: None });
+            let page = Page::of(
+                &range,
+                found.last().filter(|_| found.len() < within.len()).cloned(),
+                pairs.collect(),
+            );
+            reading.on_page(&page, page.range != range, 4_000);
+            read.extend_from_slice(found);
+            (counted, end_key) = (counted + within.len(), page.range.end_key);
+        }
+        assert!(read == keys && end_key.is_empty());
+        // Requests for the whole rest would count each key about 270 times.
+        assert!(counted < 20 * keys.len(), "{counted}");
     }
 }
