@@ -179,7 +179,7 @@ impl Source {
 struct Reading {
     rest: Option<KeyRange>,
     limit: u32,
-    /// The next request ends with the keys that share so many bytes with its start. etcd counts all keys of a request's range, whatever
+    /// The next request ends with the keys that share this number of bytes with its start. etcd counts all keys of a request's range, whatever
     /// its limit is, so requests for the whole rest would take quadratic time.
     prefix_len: usize,
     pacer: Pacer,
