@@ -22,10 +22,12 @@ impl Cluster {
     ) -> Result<(&'a Region, Goal)> {
         let other = self.find_region(other_id).ok_or(Error::RegionNotFound(other_id))?;
         let (target, source) = if other.is_left_of(region) { (other, region) } else { (region, other) };
-        let refuse =
-            |reason: &str| Err(Error::Invalid(format!("regions {} and {other_id} {reason}", region.id)));
         if !target.is_left_of(source) {
-            return refuse("are not neighbours: `sheaf region list` shows them in the order of their keys");
+            let hint = "`sheaf region list` shows them in the order of their keys";
+            return Err(Error::Invalid(format!(
+                "regions {} and {other_id} are not neighbours: {hint}",
+                region.id
+            )));
         }
         self.check_free(other)?;
         if let Some(disputed) = [region, other].into_iter().find(|it| self.verified_of(it.id).is_disputed) {
@@ -36,7 +38,11 @@ impl Cluster {
             if size_of(target) < size_of(source) { (source, target) } else { (target, source) };
         let mut store_ids = staying.peers.iter().map(|peer| peer.store_id);
         if let Some(id) = store_ids.find(|id| !self.may_be_live(*id)) {
-            return refuse(&format!("need store {id} for a merge, which has not reported for a while"));
+            let reason = format!(
+                "regions {} and {other_id} need store {id} for a merge, which has not reported for a while",
+                region.id
+            );
+            return Err(Error::Unready { region_id: region.id, reason });
         }
         if target.has_stores_of(source) {
             return Ok((target, Goal::absorbing(source)));
