@@ -172,7 +172,7 @@ impl Command {
             Command::DeleteRange { range: deleted } => range.overlaps(deleted),
             Command::Load(load) => range.overlaps(&load.range),
             Command::Txn(command) => {
-                matches!(&**command, TxnCommand::DeleteRange(deleted) if range.overlaps(deleted))
+                command.doomed_range().is_some_and(|doomed| range.overlaps(doomed))
                     || (command.locking_ts().is_some() && command.keys().any(|key| range.contains_key(key)))
             }
             Command::Placement(_)

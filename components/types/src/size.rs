@@ -139,6 +139,7 @@ fn of_step(command: &TxnCommand) -> usize {
             }
             TxnCommand::Resolve(resolve) => resolve.fates.len() * PAIR_OVERHEAD_BYTES,
             TxnCommand::DeleteRange(range) => of_range(range),
+            TxnCommand::KeepStatuses(request) => of_range(&request.range),
             TxnCommand::Commit(_)
             | TxnCommand::Rollback(_)
             | TxnCommand::Unlock(_)

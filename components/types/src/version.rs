@@ -28,7 +28,7 @@ pub enum Feature {
     Confirmations,
     /// The deletions that the removal of expired values writes into a journal.
     ExpiryChanges,
-    /// Range deletions that keep the status records, and beside a feed first end the transactions of their keys.
+    /// Range deletions that first end the locks in their range, and keep the status of its transactions.
     SettledDeletions,
     /// The files that carry the pairs of a batch put beside the log, and the command that ingests one.
     Loads,

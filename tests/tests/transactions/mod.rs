@@ -1,7 +1,6 @@
 //! Transactions in real clusters.
 
 mod commands;
-mod empty_ranges;
 mod faults;
 mod followers;
 mod guards;
@@ -9,6 +8,7 @@ mod guards;
 mod keyspaces;
 mod locks;
 mod own_client;
+mod range_deletions;
 #[cfg(feature = "stock-client")]
 mod refusals;
 #[cfg(feature = "stock-client")]

@@ -11,9 +11,10 @@ use types::{
     KeyRange, RegionId, WallTime,
     memcomparable::{decode_key, encode_key, encode_range},
     txn::{
-        Archive, Assertion, CheckSecondaries, CheckStatus, Commit, Guard, Heartbeat, KeyError, KeyState,
-        Lock, LockKeys, LockScan, Locking, Mutation, MutationKind, Prewrite, ReadAt, Resolve, Rollback,
-        Status, Targets, Timestamp, TxnAnswer, TxnCommand, TxnOutcome, TxnQuery, TxnScan, TxnStatus, Unlock,
+        Archive, Assertion, CheckSecondaries, CheckStatus, Commit, Guard, Heartbeat, KeepStatuses, KeyError,
+        KeyState, Lock, LockKeys, LockScan, Locking, Mutation, MutationKind, Prewrite, ReadAt, Resolve,
+        Rollback, Status, Targets, Timestamp, TxnAnswer, TxnCommand, TxnOutcome, TxnQuery, TxnScan,
+        TxnStatus, Unlock,
     },
 };
 
@@ -73,6 +74,9 @@ pub(super) fn parse_command(words: &Words<'_>) -> Option<TxnCommand> {
             start_ts,
         }),
         "archive" => TxnCommand::Archive(Archive { keys, up_to: start_ts }),
+        "keep-statuses" => {
+            TxnCommand::KeepStatuses(KeepStatuses { range: KeyRange::ALL, keys, safe_point: start_ts })
+        }
         "commit" => TxnCommand::Commit(Commit { keys, start_ts, commit_ts }),
         "rollback" => TxnCommand::Rollback(Rollback { keys, start_ts }),
         "unlock" => TxnCommand::Unlock(Unlock { targets: Targets::Keys(keys), start_ts, for_update_ts }),

@@ -40,22 +40,35 @@ impl Deletions {
     /// Reads the next keys. Returns the command that archives the deleted ones, if there are some.
     pub fn advance(&mut self, snapshot: &dyn KvSnapshot, budget: &mut Budget) -> Result<Option<Archive>> {
         let Some(range) = self.rest.take().filter(|range| !range.is_empty()) else { return Ok(None) };
-        let (rows, mut keys, mut key_bytes) = (TxnRow::Newest.range(&range), Vec::new(), 0);
-        snapshot.scan(&rows.start_key, &rows.end_key, false, &mut |engine_key, row| {
-            let (key, _) = TxnRow::Newest.split(engine_key);
-            if Version::deleted_at(row).is_some_and(|ts| ts <= self.up_to) {
-                key_bytes += key.len();
-                keys.push(Bytes::copy_from_slice(key));
-            }
-            budget.spend_pair(key, row);
-            if budget.is_spent() || keys.len() == COLLECT_RECORDS_MAX || key_bytes >= COLLECT_BYTES_MAX {
-                self.rest = behind(key, &range, false);
-                return ControlFlow::Break(());
-            }
-            ControlFlow::Continue(())
-        })?;
+        let is_deleted = |row: &[u8]| Version::deleted_at(row).is_some_and(|ts| ts <= self.up_to);
+        let (keys, rest) = find_newest(&range, snapshot, budget, is_deleted)?;
+        self.rest = rest;
         Ok((!keys.is_empty()).then_some(Archive { keys, up_to: self.up_to }))
     }
+}
+
+/// Returns the first keys of a range whose newest version is meant, as many as one command takes, and the rest of the range.
+pub(super) fn find_newest(
+    range: &KeyRange,
+    snapshot: &dyn KvSnapshot,
+    budget: &mut Budget,
+    is_meant: impl Fn(&[u8]) -> bool,
+) -> Result<(Vec<Bytes>, Option<KeyRange>)> {
+    let (rows, mut keys, mut key_bytes, mut rest) = (TxnRow::Newest.range(range), Vec::new(), 0, None);
+    snapshot.scan(&rows.start_key, &rows.end_key, false, &mut |engine_key, row| {
+        let (key, _) = TxnRow::Newest.split(engine_key);
+        if is_meant(row) {
+            key_bytes += key.len();
+            keys.push(Bytes::copy_from_slice(key));
+        }
+        budget.spend_pair(key, row);
+        if budget.is_spent() || keys.len() == COLLECT_RECORDS_MAX || key_bytes >= COLLECT_BYTES_MAX {
+            rest = behind(key, range, false);
+            return ControlFlow::Break(());
+        }
+        ControlFlow::Continue(())
+    })?;
+    Ok((keys, rest))
 }
 
 pub(super) fn apply(request: &Archive, rows: &mut Rows<'_>) -> Result<TxnOutcome> {

@@ -128,6 +128,12 @@ impl Version {
         take_timestamps(&mut row.strip_prefix(&[0])?).ok().map(|[commit_ts, _, _]| commit_ts)
     }
 
+    /// Returns the commit timestamp in the row of a newest version that has a value, likewise.
+    pub(super) fn value_committed_at(row: &[u8]) -> Option<Timestamp> {
+        let (_, mut rest) = row.split_first().filter(|(form, _)| **form > 0)?;
+        take_timestamps(&mut rest).ok().map(|[commit_ts]| commit_ts)
+    }
+
     /// Appends the bytes before the value.
     pub(super) fn put_head(&self, head: &mut Vec<u8>) {
         head.reserve(1 + 3 * size_of::<Timestamp>());

@@ -7,6 +7,7 @@
 mod archive;
 pub mod codec;
 mod collect;
+mod delete_range;
 mod finish;
 mod known;
 pub mod load;
@@ -27,6 +28,7 @@ use self::rows::Rows;
 pub use self::{
     archive::Deletions,
     collect::Search,
+    delete_range::find_recent,
     known::{Known, Survey},
     read::{find_locks, page},
     rows::{find_holder, is_locked},
@@ -35,7 +37,6 @@ pub(crate) use self::{read::TxnReading, safe_point::SafePoint};
 use crate::{
     Invalid, Result, Round,
     command::{Bounds, Handler, Scope, check_nonempty_key},
-    keys::TxnRow,
 };
 
 /// The handler of all commands of transactions.
@@ -77,16 +78,13 @@ impl<'a> Handler<'a> for Step<'a> {
             | TxnCommand::CheckSecondaries(_)
             | TxnCommand::DeleteRange(_)
             | TxnCommand::Archive(_)
+            | TxnCommand::KeepStatuses(_)
             | TxnCommand::Collect(_) => Ok(()),
         }
     }
 
     fn bounds(&self) -> Bounds<'a> {
-        if let TxnCommand::DeleteRange(range) = self.0 {
-            Bounds::of_range(range)
-        } else {
-            Bounds::of_keys(self.0.keys())
-        }
+        self.0.doomed_range().map_or_else(|| Bounds::of_keys(self.0.keys()), Bounds::of_range)
     }
 
     fn apply(&self, scope: &Scope<'_>, engine: &dyn KvEngine, round: &mut Round) -> Result<Outcome> {
@@ -109,8 +107,9 @@ impl<'a> Handler<'a> for Step<'a> {
             TxnCommand::CheckSecondaries(request) => status::check_secondaries(request, &mut rows)?,
             TxnCommand::Archive(request) => archive::apply(request, &mut rows)?,
             TxnCommand::Collect(request) => collect::apply(request, &mut rows)?,
+            TxnCommand::KeepStatuses(request) => delete_range::keep_statuses(request, &mut rows)?,
             TxnCommand::DeleteRange(range) => {
-                delete_range(range, scope, round);
+                delete_range::apply(range, scope, round);
                 return Ok(TxnOutcome::Done.into());
             }
         };
@@ -118,16 +117,6 @@ impl<'a> Handler<'a> for Step<'a> {
             rows.write();
         }
         Ok(outcome.into())
-    }
-}
-
-/// Removes the rows of a range. The status records stay until they are due: without that of a rollback, a late prewrite would let its
-/// transaction commit a part of its keys.
-fn delete_range(range: &KeyRange, scope: &Scope<'_>, round: &mut Round) {
-    let keeps_records = scope.rules.keeps_status_records;
-    for kind in TxnRow::ALL.into_iter().filter(|kind| !(keeps_records && *kind == TxnRow::Mark)) {
-        let rows = kind.range(range);
-        round.batch_mut().delete_range(&[&rows.start_key], &[&rows.end_key]);
     }
 }
 

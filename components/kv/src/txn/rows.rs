@@ -238,6 +238,17 @@ impl<'a> Rows<'a> {
         );
     }
 
+    /// Keeps the status of a newest version with a value. The record is due only after the commit, because a record that is due
+    /// at its commit takes its version along.
+    pub(super) fn record_commit(&mut self, key: &[u8], version: &Version) {
+        let &Version { start_ts, commit_ts, .. } = version;
+        self.put_status_record(
+            key,
+            start_ts,
+            StatusRecord { commit_ts, due_ts: commit_ts.next(), value_ts: None },
+        );
+    }
+
     /// Writes the version that a lock stands for. The caller removes the lock, if it is stored.
     pub(super) fn put_version(&mut self, row: LockRow, commit_ts: Timestamp, newest: Option<Version>) {
         let LockRow { lock, value, max_ts, .. } = row;

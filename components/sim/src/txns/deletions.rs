@@ -14,7 +14,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use client::core::txn::{Cluster, CommitMode, Transaction, TxnOptions, end_dependent};
+use client::core::txn::{Cluster, CommitMode, Transaction, TxnOptions, end_prewritten};
 use futures::future::select;
 use store::{RequestContext, Store};
 use types::{
@@ -70,8 +70,6 @@ async fn transact(client: &SimClient, shared: &Shared) -> Option<()> {
     let keys = [DOOMED, shared.pick(&["key-00/kept/", "key-05/kept/"]), "key-07/kept/"]
         .map(|prefix| Bytes::from(format!("{prefix}{start_ts}")));
     keys.iter().for_each(|key| txn.set(key.clone(), Some("written".into())));
-    // A late prewrite finds no trace of its commit after a deletion, so the bank's rules for statuses do not hold.
-    shared.book.borrow_mut().faulty.insert(start_ts);
     let (txns, keys) = (&shared.deletions.txns, keys.map(|key| encode_key(&key)));
     let place = txns.borrow().len();
     txns.borrow_mut().push(Written { start_ts, keys, commit_ts: Timestamp::MAX });
@@ -94,7 +92,7 @@ pub(super) async fn delete(store: &Store, client: &SimClient, shared: &Shared) {
     }
 }
 
-/// Takes the steps of the server's guard. Some requests come without them, like one that has passed the guard just before the feed came.
+/// Takes the steps of the server's guard. Some requests come without them, like one that has passed the guard before its store led.
 async fn delete_part(
     store: &Store,
     client: &SimClient,
@@ -112,7 +110,15 @@ async fn delete_part(
         return send(request).await;
     };
     send(gate.barrier()).await?;
-    end_dependent(client, KeyRange::ALL, gate.range()).await.ok()?;
+    end_prewritten(client, gate.range().clone()).await.ok()?;
+    let mut rest = Some(gate.range().clone());
+    while let Some(part) = rest {
+        let (request, behind) = store.find_statuses(&gate, &part).ok()?;
+        if let Some(request) = request {
+            send(request).await?;
+        }
+        rest = behind;
+    }
     let (spans, before) = (&shared.deletions.spans, client.timestamp().await.ok()?);
     let place = spans.borrow().len();
     spans.borrow_mut().push((before, Timestamp::MAX));

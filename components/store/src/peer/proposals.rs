@@ -284,10 +284,7 @@ impl Peer {
             let (gates, version) =
                 (shared.txns.gates.of(self.region_id, self.tenure()), shared.version.get());
             let refusal = |QueuedWrite { request, .. }: &QueuedWrite| {
-                gates.refusal(
-                    request,
-                    range_to_gate(request, version, || self.view.knows_feeds(&shared.journals)),
-                )
+                gates.refusal(request, range_to_gate(request, version))
             };
             let mut errors = Vec::new();
             let refused = Vec::from_iter(

@@ -1,19 +1,20 @@
-//! The gates behind which a leader deletes keys of transactions while there are feeds (docs/internals/life-of-a-watch.md).
+//! The gates behind which a leader deletes keys of transactions (docs/internals/transactions.md).
 //!
-//! A deletion removes locks, and the versions that tell other locks their status. Those may lie in a feed even if the range does not.
-//! So the transactions that depend on the range must end first, and no new one may begin meanwhile. A gate refuses the prewrites of
-//! a range, and the leader proposes a deletion only behind a gate whose owner has ended those transactions. A gate lies in memory,
-//! and holds for one [`Tenure`]: no other leader has taken a prewrite then, and a crash leaves no range closed.
+//! A deletion removes locks that may be committed, and versions that tell other locks their status. So the locks in the range must
+//! end first, the status of its versions must be kept, and no new one may come meanwhile. A gate refuses the prewrites of a range,
+//! and the leader proposes a deletion only behind a gate whose owner has taken those steps. A gate lies in memory, and holds for one
+//! [`Tenure`]: no other leader has taken a prewrite then, and a crash leaves no range closed.
 
 use std::sync::{
     Arc, Weak,
     atomic::{AtomicBool, Ordering},
 };
 
+use bytes::Bytes;
 use parking_lot::Mutex;
 use types::{
     ClusterVersion, Feature, KeyRange, RegionId, Request,
-    txn::{Rollback, Timestamp, TxnCommand},
+    txn::{KeepStatuses, Timestamp, TxnCommand},
 };
 
 use super::Tenure;
@@ -24,6 +25,8 @@ pub struct DeletionGate {
     region_id: RegionId,
     tenure: Tenure,
     range: KeyRange,
+    /// No lock asks for the status of a commit up to this.
+    pub(crate) safe_point: Timestamp,
     is_settled: AtomicBool,
 }
 
@@ -40,21 +43,43 @@ impl DeletionGate {
         &self.range
     }
 
-    /// Returns a write without effect. Once the region has applied it, it has applied every prewrite that passed before the gate closed.
+    /// Returns a write that changes no key, and fails if a restore has closed the range. Once the region has applied it, it has applied
+    /// every prewrite that passed before the gate closed.
     #[must_use]
     pub fn barrier(&self) -> Request {
-        TxnCommand::Rollback(Rollback { keys: Vec::new(), start_ts: Timestamp::ZERO }).into()
+        self.keep_statuses(Vec::new())
     }
 
-    /// Lets deletions of the range pass. The caller has ended the transactions that depend on it, after the barrier.
+    pub(crate) fn keep_statuses(&self, keys: Vec<Bytes>) -> Request {
+        TxnCommand::KeepStatuses(KeepStatuses {
+            range: self.range.clone(),
+            keys,
+            safe_point: self.safe_point,
+        })
+        .into()
+    }
+
+    /// Lets deletions of the range pass. After the barrier, the caller has ended its locks and then kept its statuses.
     pub fn on_settled(&self) {
         self.is_settled.store(true, Ordering::Relaxed);
     }
 }
 
 impl Gates {
-    pub(crate) fn close(&self, region_id: RegionId, tenure: Tenure, range: KeyRange) -> Arc<DeletionGate> {
-        let gate = Arc::new(DeletionGate { region_id, tenure, range, is_settled: AtomicBool::new(false) });
+    pub(crate) fn close(
+        &self,
+        region_id: RegionId,
+        tenure: Tenure,
+        range: KeyRange,
+        safe_point: Timestamp,
+    ) -> Arc<DeletionGate> {
+        let gate = Arc::new(DeletionGate {
+            region_id,
+            tenure,
+            range,
+            safe_point,
+            is_settled: AtomicBool::new(false),
+        });
         self.0.lock().push(Arc::downgrade(&gate));
         gate
     }
@@ -84,12 +109,7 @@ impl ClosedGates {
 }
 
 /// Returns the range of a deletion that needs a gate. That of a restore needs none: its fence has closed the range.
-pub(crate) fn range_to_gate(
-    request: &Request,
-    version: ClusterVersion,
-    has_feeds: impl FnOnce() -> bool,
-) -> Option<&KeyRange> {
+pub(crate) fn range_to_gate(request: &Request, version: ClusterVersion) -> Option<&KeyRange> {
     let TxnCommand::DeleteRange(range) = request.command.txn()? else { return None };
-    (request.owner == 0 && !range.is_empty() && version.has(Feature::SettledDeletions) && has_feeds())
-        .then_some(range)
+    (request.owner == 0 && !range.is_empty() && version.has(Feature::SettledDeletions)).then_some(range)
 }

@@ -7,7 +7,7 @@
 //! | `max_ts.rs` | chooses commit timestamps that no read has passed |
 //! | `../handle/txn/barriers.rs` | orders the reads of followers like the leader's own |
 //! | `../apply/lock_waits.rs` | lets requests wait for locks, the oldest first |
-//! | `gates.rs` | keeps prewrites from a range that is being deleted beside a feed |
+//! | `gates.rs` | keeps prewrites from a range that is being deleted |
 //! | `../job/collector.rs` | removes old versions, and archives deletions |
 
 pub(crate) mod gates;

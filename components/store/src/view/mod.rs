@@ -16,7 +16,7 @@ use types::{Index, Instant, LogPosition, PeerIdentity, Region, RegionId, RegionS
 use self::time::TimeView;
 use crate::{
     admission::policy::Overload,
-    journal::{JournalState, Journals},
+    journal::JournalState,
     lease::view::{LeaseView, ReceivedSupport, Supporters},
     merge_part::MergePart,
 };
@@ -213,12 +213,6 @@ impl RegionView {
     /// snapshot, and asks afterwards. So it also notices a restore that has begun or ended in between.
     pub(crate) fn may_be_closed(&self, applied: Index) -> bool {
         applied.0 < self.open_since.load(Ordering::Acquire)
-    }
-
-    /// Returns whether the cluster has a feed. A new leader may know that from its log before placement tells its store.
-    pub(crate) fn knows_feeds(&self, journals: &Journals) -> bool {
-        let is_in_log = self.read(|state| state.journal.as_ref().is_some_and(|it| !it.feeds.list.is_empty()));
-        is_in_log || !journals.settings.lock().0.list.is_empty()
     }
 
     /// Reads the state. The closure runs under the lock, so it must be short, and must not call other actors or take

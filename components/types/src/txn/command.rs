@@ -19,10 +19,11 @@ pub enum TxnCommand {
     CheckStatus(CheckStatus),
     CheckSecondaries(CheckSecondaries),
     Resolve(Resolve),
-    /// Removes the versions and locks of a range. While there are feeds, its leader first ends the transactions that depend on them.
+    /// Removes the versions and locks of a range. Its leader first ends those locks, and proposes [`KeepStatuses`].
     DeleteRange(KeyRange),
     Collect(Collect),
     Archive(Archive),
+    KeepStatuses(KeepStatuses),
 }
 
 /// Locks keys with their new values, all or none.
@@ -207,6 +208,16 @@ pub struct Archive {
     pub up_to: Timestamp,
 }
 
+/// Prepares the deletion of a range: writes a status record for the newest version of each key, so that its transaction still
+/// counts as committed afterwards. Only stores propose it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct KeepStatuses {
+    pub range: KeyRange,
+    pub keys: Vec<Bytes>,
+    /// The commits up to this need no record. The region's safe point rises to it.
+    pub safe_point: Timestamp,
+}
+
 /// The name of the status record of a transaction on one key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StatusRecordKey {
@@ -227,7 +238,7 @@ impl TxnCommand {
             | TxnCommand::CheckSecondaries(_)
             | TxnCommand::Resolve(_) => SizeEffect::Finishes,
             TxnCommand::Collect(_) => SizeEffect::RemovesKeys,
-            TxnCommand::Archive(_) => SizeEffect::None,
+            TxnCommand::Archive(_) | TxnCommand::KeepStatuses(_) => SizeEffect::None,
             TxnCommand::DeleteRange(_) => SizeEffect::RemovesRange,
         }
     }
@@ -239,6 +250,7 @@ impl TxnCommand {
             | TxnCommand::LockKeys(LockKeys { mutations, .. }) => (&[], mutations, &[]),
             TxnCommand::Commit(Commit { keys, .. })
             | TxnCommand::Archive(Archive { keys, .. })
+            | TxnCommand::KeepStatuses(KeepStatuses { keys, .. })
             | TxnCommand::Rollback(Rollback { keys, .. })
             | TxnCommand::CheckSecondaries(CheckSecondaries { keys, .. }) => (keys, &[], &[]),
             TxnCommand::Unlock(Unlock { targets, .. }) | TxnCommand::Resolve(Resolve { targets, .. }) => {
@@ -297,6 +309,7 @@ impl TxnCommand {
             | TxnCommand::Heartbeat(_)
             | TxnCommand::DeleteRange(_)
             | TxnCommand::Archive(_)
+            | TxnCommand::KeepStatuses(_)
             | TxnCommand::Collect(_) => Timestamp::ZERO,
         }
     }
@@ -316,6 +329,7 @@ impl TxnCommand {
             | TxnCommand::Resolve(_)
             | TxnCommand::DeleteRange(_)
             | TxnCommand::Archive(_)
+            | TxnCommand::KeepStatuses(_)
             | TxnCommand::Collect(_) => Timestamp::ZERO,
         }
     }
@@ -378,7 +392,21 @@ impl TxnCommand {
                 on_range(range);
                 Ok(())
             }
+            TxnCommand::KeepStatuses(KeepStatuses { range, keys, .. }) => {
+                on_range(range);
+                keys.iter_mut().try_for_each(on_key)
+            }
         }
+    }
+
+    /// Returns the range that the command deletes, or whose deletion it prepares.
+    #[must_use]
+    pub fn doomed_range(&self) -> Option<&KeyRange> {
+        let (TxnCommand::DeleteRange(range) | TxnCommand::KeepStatuses(KeepStatuses { range, .. })) = self
+        else {
+            return None;
+        };
+        Some(range)
     }
 }
 

@@ -15,9 +15,9 @@ use bytes::Bytes;
 
 pub use self::{
     command::{
-        Archive, Assertion, CheckSecondaries, CheckStatus, Collect, Commit, Guard, Heartbeat, LockKeys,
-        Mutation, MutationKind, Prewrite, Resolve, Rollback, StatusRecordKey, Targets, TxnCommand, TxnStatus,
-        Unlock,
+        Archive, Assertion, CheckSecondaries, CheckStatus, Collect, Commit, Guard, Heartbeat, KeepStatuses,
+        LockKeys, Mutation, MutationKind, Prewrite, Resolve, Rollback, StatusRecordKey, Targets, TxnCommand,
+        TxnStatus, Unlock,
     },
     outcome::{Conflict, ConflictReason, KeyError, Locking, Status, TxnOutcome},
     query::{KeyState, LockScan, ReadAt, TxnAnswer, TxnQuery, TxnScan},

@@ -2,8 +2,9 @@
 
 use bytes::Bytes;
 use types::txn::{
-    Archive, Assertion, CheckSecondaries, CheckStatus, Collect, Commit, Guard, Heartbeat, LockKeys, Mutation,
-    MutationKind, Prewrite, Resolve, Rollback, StatusRecordKey, Targets, TxnCommand, TxnStatus, Unlock,
+    Archive, Assertion, CheckSecondaries, CheckStatus, Collect, Commit, Guard, Heartbeat, KeepStatuses,
+    LockKeys, Mutation, MutationKind, Prewrite, Resolve, Rollback, StatusRecordKey, Targets, TxnCommand,
+    TxnStatus, Unlock,
 };
 
 use crate::{
@@ -33,6 +34,7 @@ messages! {
     TxnStatus => wire::Fate { start_ts, commit_ts }
     Collect => wire::Collect { marks, safe_point }
     Archive => wire::Archive { keys, up_to }
+    KeepStatuses => wire::KeepStatuses { range, keys, safe_point }
     StatusRecordKey => wire::Mark { key, start_ts }
 }
 
@@ -83,5 +85,6 @@ steps!(
     CheckSecondaries,
     Resolve,
     Collect,
-    Archive
+    Archive,
+    KeepStatuses
 );

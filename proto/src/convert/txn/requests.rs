@@ -155,7 +155,7 @@ pub fn txn_request(command: TxnCommand, context: Option<wire::Context>) -> Optio
         TxnCommand::DeleteRange(KeyRange { start_key, end_key }) => {
             Cmd::DeleteRange(wire::DeleteRangeRequest { context, start_key, end_key, notify_only: false })
         }
-        TxnCommand::Collect(_) | TxnCommand::Archive(_) => return None,
+        TxnCommand::Collect(_) | TxnCommand::Archive(_) | TxnCommand::KeepStatuses(_) => return None,
     })
 }
 

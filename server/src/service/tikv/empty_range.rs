@@ -7,11 +7,11 @@
 //! every acknowledged write. The second proves that no snapshot, removal or repair has taken data away meanwhile. In any doubt
 //! the deletion goes through the log.
 
-use store::{Proposal, ReadRequest, RequestContext, Store};
+use store::{ReadRequest, RequestContext, Store};
 use tokio::{sync::Semaphore, task::spawn_blocking};
 use types::{
     KeyRange,
-    txn::{LockScan, Timestamp, TxnCommand, TxnOutcome, TxnQuery},
+    txn::{LockScan, Timestamp, TxnQuery},
 };
 
 use crate::service::deadline::responder;
@@ -19,34 +19,9 @@ use crate::service::deadline::responder;
 /// The looks that may run at one time. Each may hold a thread while it waits for the disk.
 static LOOKS: Semaphore = Semaphore::const_new(64);
 
-/// Returns a proposal that the caller can submit. It takes the deletion of a range, and answers or submits it after the look.
-pub(super) fn pass(store: &Store, proposal: Proposal) -> Option<Proposal> {
-    let Some(TxnCommand::DeleteRange(range)) = proposal.request.command.txn() else { return Some(proposal) };
-    // The deletion of a restore also checks the fence, and raises the safe point.
-    if proposal.request.owner != 0 || proposal.request.session.is_some() || range.is_empty() {
-        return Some(proposal);
-    }
-    let Ok(permit) = LOOKS.try_acquire() else { return Some(proposal) };
-    let (store, range, context) = (store.clone(), range.clone(), proposal.context);
-    tokio::spawn(async move {
-        let is_empty = is_empty(&store, context, range).await;
-        drop(permit);
-        if is_empty {
-            proposal.responder.reply(Ok(TxnOutcome::Done.into()));
-        } else {
-            store.submit(vec![proposal]);
-        }
-    });
-    None
-}
-
 /// Waits for its turn, and returns whether a range is empty.
 pub(super) async fn look(store: &Store, context: RequestContext, range: KeyRange) -> bool {
     let _permit = LOOKS.acquire().await;
-    is_empty(store, context, range).await
-}
-
-async fn is_empty(store: &Store, context: RequestContext, range: KeyRange) -> bool {
     let Some(here) = store.region(context.region_id) else { return false };
     let is_inside = here.region.is_some_and(|region| {
         region.range.contains_range(&range)

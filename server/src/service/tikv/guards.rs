@@ -4,7 +4,7 @@
 //! - The rollback of keys, and a question for a status that may end a lock, get the [`guard`] of the client's core.
 //! - Stock clients resolve locks, also those of a whole region, by the status of one lock's primary. A pessimistic lock may name a
 //!   primary that its transaction has replaced, so the store lets each lock's own primary decide.
-//! - While there are feeds, the deletion of a range first ends the transactions that depend on its keys, behind a [`DeletionGate`].
+//! - The deletion of a range first ends its locks and keeps the status of its versions, behind a [`DeletionGate`].
 //!
 //! The store takes these steps with Sheaf's client, whose requests need only the last one.
 
@@ -12,11 +12,12 @@ use std::{sync::Arc, time::Duration};
 
 use client::{
     Cause, TxnError,
-    core::txn::{TxnResult, end_dependent, end_transaction, guard, needs_guard},
+    core::txn::{TxnResult, end_prewritten, end_transaction, guard, needs_guard},
 };
 use store::{Account, DeletionGate, Error, Proposal, RequestContext, Responder, Store};
+use tokio::task::spawn_blocking;
 use types::{
-    Command, KeyRange, Outcome,
+    Command, KeyRange, Outcome, Request,
     memcomparable::next_key,
     txn::{CheckStatus, Resolve, Status, Targets, TxnCommand, TxnOutcome},
 };
@@ -39,7 +40,7 @@ pub(super) fn pass(
     let Some(command) = proposal.request.command.txn() else { return Some(proposal) };
     let gate = store.close_gate(proposal.context.region_id, &proposal.request);
     if gate.is_none() && !is_guarded(client, command) {
-        return super::empty_range::pass(store, proposal);
+        return Some(proposal);
     }
     if let Err(error) = store.check_peer(&proposal.context) {
         proposal.responder.reply(Err(error));
@@ -124,23 +125,39 @@ async fn delete(state: &State, store: &Store, gate: Arc<DeletionGate>, proposal:
     store.submit(vec![Proposal { context, request, responder }]);
 }
 
-/// Ends the transactions that depend on the range of a gate.
+/// Ends the locks in the range of a gate, and keeps the status of its versions.
 async fn settle(
     state: &State,
     store: &Store,
-    gate: &DeletionGate,
+    gate: &Arc<DeletionGate>,
     context: RequestContext,
 ) -> store::Result<()> {
-    let keys = state.started().or(Err(Error::Stopping))?.key_mode.txn_range().unwrap_or_default();
+    prepare(store, context, gate.barrier()).await?;
+    let ended = async { end_prewritten(state.client.get().await?, gate.range().clone()).await };
+    ended.await.map_err(refusal_of)?;
+    let mut rest = Some(gate.range().clone());
+    while let Some(part) = rest {
+        let (looking, gate) = (store.clone(), Arc::clone(gate));
+        let (request, behind) =
+            spawn_blocking(move || looking.find_statuses(&gate, &part)).await.or(Err(Error::Stopping))??;
+        if let Some(request) = request {
+            prepare(store, context, request).await?;
+        }
+        rest = behind;
+    }
+    gate.on_settled();
+    Ok(())
+}
+
+/// Carries out a write that precedes a deletion.
+async fn prepare(store: &Store, context: RequestContext, request: Request) -> store::Result<()> {
     let (responder, receiver) = responder();
-    store.submit(vec![Proposal { context, request: gate.barrier(), responder }]);
+    store.submit(vec![Proposal { context, request, responder }]);
     match receiver.await.or(Err(Error::Stopping))?.0 {
         // The deletion itself has not run.
-        Err(Error::Undetermined(_)) => return Err(busy("the region's leader has changed")),
-        answer => drop(answer?),
+        Err(Error::Undetermined(_)) => Err(busy("the region's leader has changed")),
+        answer => answer.map(drop),
     }
-    let ended = async { end_dependent(state.client.get().await?, keys, gate.range()).await };
-    ended.await.map(|()| gate.on_settled()).map_err(refusal_of)
 }
 
 /// Tells a client that has met a pessimistic lock only that the primary has no lock. The guard may have rolled back a primary

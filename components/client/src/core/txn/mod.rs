@@ -26,7 +26,7 @@ use types::{
 };
 
 pub use self::{
-    resolve::{Patience, end_dependent, end_expired, end_transaction, sweep},
+    resolve::{Patience, end_dependent, end_expired, end_prewritten, end_transaction, sweep},
     stock::{guard, needs_guard},
     transaction::{CommitMode, Transaction, TxnOptions},
     work::TxnWork,

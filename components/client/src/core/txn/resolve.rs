@@ -102,6 +102,16 @@ pub async fn end_transaction(
     Ok(count)
 }
 
+/// Ends the prewritten locks of a range, whatever their TTL. Pessimistic ones decide nothing, and their transaction may be the caller's.
+pub async fn end_prewritten(cluster: &impl Cluster, range: KeyRange) -> TxnResult<()> {
+    let (ts, mut rest) = (cluster.timestamp().await?, Some(range));
+    while let Some(mut locks) = next_locks(cluster, &mut rest, ts).await? {
+        locks.retain(|lock| lock.kind != LockKind::Pessimistic);
+        end_now(cluster, locks).await?;
+    }
+    Ok(())
+}
+
 /// Ends the locks among `keys` that lie in `part`, or whose status its rows may tell, whatever their TTL. If `part` takes no prewrite
 /// meanwhile, its rows can go afterwards, and every transaction stays whole.
 pub async fn end_dependent(cluster: &impl Cluster, keys: KeyRange, part: &KeyRange) -> TxnResult<()> {
@@ -130,11 +140,8 @@ async fn if_dependent(cluster: &impl Cluster, group: Vec<Lock>, part: &KeyRange)
     // An asynchronous commit depends on all its keys until its primary has the status, and only that lock names them.
     let look = CheckStatus { primary, start_ts, verifies_primary: true, ..CheckStatus::default() };
     let outcome = write_one(cluster, TxnCommand::CheckStatus(look)).await?;
-    // A committed one may have had a key in the part too. Its client could repeat that prewrite after the deletion, and would then
-    // commit the remaining locks at a later timestamp.
-    let depends = matches!(outcome, TxnOutcome::Status(Status::Committed(_)))
-        || matches!(outcome, TxnOutcome::Status(Status::Locked { lock, .. })
-            if lock.secondaries.iter().any(|key| part.contains_key(key)));
+    let depends = matches!(outcome, TxnOutcome::Status(Status::Locked { lock, .. })
+        if lock.secondaries.iter().any(|key| part.contains_key(key)));
     Ok(if depends { group } else { Vec::new() })
 }
 

@@ -162,6 +162,7 @@ impl TxnWork {
                 | TxnCommand::Heartbeat(_)
                 | TxnCommand::CheckStatus(_)
                 | TxnCommand::Archive(_)
+                | TxnCommand::KeepStatuses(_)
                 | TxnCommand::Collect(_) => Divided::Nothing,
             },
         }

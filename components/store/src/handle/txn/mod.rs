@@ -57,12 +57,29 @@ impl Store {
     /// Closes a gate, if this store leads the region and the request is a deletion that needs one.
     #[must_use]
     pub fn close_gate(&self, region_id: RegionId, request: &Request) -> Option<Arc<DeletionGate>> {
-        let view = || self.inner.views.find(region_id);
-        let has_feeds = || view().is_some_and(|view| view.knows_feeds(&self.inner.journals));
-        let range = range_to_gate(request, self.inner.version.get(), has_feeds)?;
-        let (tenure, region) = view()?.read(|state| Tenure::of(state).zip(state.region.clone()))?;
+        let range = range_to_gate(request, self.inner.version.get())?;
+        let (tenure, region) =
+            self.inner.views.find(region_id)?.read(|state| Tenure::of(state).zip(state.region.clone()))?;
         let part = region.range.contains_key(&range.start_key).then(|| range.intersection(&region.range))?;
-        Some(self.inner.txns.gates.close(region_id, tenure, part))
+        Some(self.inner.txns.gates.close(region_id, tenure, part, self.inner.txns.gc_safe_point()))
+    }
+
+    /// Looks at the first versions in a part of a gate's range. Returns the write that keeps their statuses, if they need one, and the
+    /// rest of the part. Blocks.
+    pub fn find_statuses(
+        &self,
+        gate: &DeletionGate,
+        part: &KeyRange,
+    ) -> Result<(Option<Request>, Option<KeyRange>)> {
+        let found = kv::txn::find_recent(
+            part,
+            gate.safe_point,
+            &*self.inner.kv.snapshot(),
+            &mut Budget::new(COUNT_SLICE_BYTES),
+        );
+        let (keys, rest) =
+            found.map_err(|error| Error::Refused(format!("the versions cannot be read: {error}")))?;
+        Ok(((!keys.is_empty()).then(|| gate.keep_statuses(keys)), rest))
     }
 
     /// Returns whether this store's data has no version or lock in a range; false if it cannot be read. The caller must prove that the

@@ -36,9 +36,15 @@ fn a_closed_range_takes_no_new_lock_and_lets_older_ones_end() {
     outcome(&mut cluster, TxnCommand::Prewrite(prewrite(20, &["b", "n"])));
     assert_eq!(count(cluster.read(FIRST, locks(Timestamp::MAX))), 2);
     submit(&mut cluster, RegionId::FIRST, close(&range, 50));
-    for command in
-        [TxnCommand::Prewrite(prewrite(60, &["o", "c"])), lock(60, 0), TxnCommand::DeleteRange(range)]
-    {
+    let deletion = TxnCommand::DeleteRange(range);
+    let gate =
+        cluster.store(FIRST).close_gate(RegionId::FIRST, &deletion.clone().into()).expect("the store leads");
+    gate.on_settled();
+    for command in [gate.barrier().command.txn().cloned().expect("it is a step"), deletion] {
+        assert!(is_closed(run(&mut cluster, command)));
+    }
+    drop(gate);
+    for command in [TxnCommand::Prewrite(prewrite(60, &["o", "c"])), lock(60, 0)] {
         assert!(is_closed(run(&mut cluster, command)));
     }
     assert!(is_closed(cluster.read(FIRST, get("b", 60))));
@@ -63,7 +69,12 @@ fn only_the_owner_of_a_restore_ends_older_transactions_and_not_in_an_entry_of_ve
             cluster.apply_old_entries(RegionId::FIRST, ClusterVersion(3), requests);
             cluster = known(cluster);
         } else {
+            let gate = cluster
+                .store(FIRST)
+                .close_gate(RegionId::FIRST, &requests[1])
+                .inspect(|gate| gate.on_settled());
             requests.into_iter().for_each(|request| submit(&mut cluster, RegionId::FIRST, request));
+            drop(gate);
         }
         let older = run(&mut cluster, TxnCommand::Prewrite(prewrite(40, &["n"])));
         assert_eq!(older.is_err(), is_ended, "old: {is_old}, owner {owner}: {older:?}");

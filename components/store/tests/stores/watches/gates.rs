@@ -1,4 +1,4 @@
-//! The deletion of transactions' keys beside a feed.
+//! The deletion of transactions' keys.
 
 use types::txn::{KeyError, Rollback, TxnOutcome};
 
@@ -27,7 +27,7 @@ fn a_deletion_needs_a_settled_gate_which_refuses_prewrites_while_it_lasts() {
     let mut cluster = with_feed(KeyRange::ALL);
     let start_ts = timestamp(&cluster);
     assert!(is_busy(&mut cluster, deletion()));
-    let gate = cluster.store(STORES[1]).close_gate(CHILD, &deletion().into()).expect("there is a feed");
+    let gate = cluster.store(STORES[1]).close_gate(CHILD, &deletion().into()).expect("the store leads");
     assert!(is_busy(&mut cluster, deletion()));
     assert!(is_busy(&mut cluster, lock("r1", start_ts)));
     assert!(!is_busy(&mut cluster, lock("s", start_ts)));
@@ -39,22 +39,13 @@ fn a_deletion_needs_a_settled_gate_which_refuses_prewrites_while_it_lasts() {
     assert!(!is_busy(&mut cluster, lock("r1", start_ts)));
 }
 
-/// The range may have the primary of a lock in the feed.
-#[test]
-fn a_deletion_needs_a_gate_as_soon_as_other_keys_have_a_feed() {
-    let mut cluster = without_feed();
-    assert!(!is_busy(&mut cluster, deletion()));
-    set_feed(&cluster, KeyRange::new("a", "b"));
-    assert!(is_busy(&mut cluster, deletion()));
-}
-
 /// Another leader may have taken a prewrite for its keys.
 #[test]
 fn a_gate_does_not_outlast_a_change_of_its_region() {
     let mut cluster = with_feed(KeyRange::ALL);
     let deletion = TxnCommand::DeleteRange(KeyRange::new("a", "b"));
     let gate =
-        cluster.store(FIRST).close_gate(RegionId::FIRST, &deletion.clone().into()).expect("there is a feed");
+        cluster.store(FIRST).close_gate(RegionId::FIRST, &deletion.clone().into()).expect("the store leads");
     gate.on_settled();
     merge(&mut cluster);
     let pending = start(&mut cluster, RegionId::FIRST, deletion);
@@ -65,7 +56,7 @@ fn a_gate_does_not_outlast_a_change_of_its_region() {
 fn a_transaction_that_was_rolled_back_for_a_deletion_cannot_lock_its_key_again() {
     let mut cluster = with_feed(KeyRange::ALL);
     let start_ts = timestamp(&cluster);
-    let gate = cluster.store(STORES[1]).close_gate(CHILD, &deletion().into()).expect("there is a feed");
+    let gate = cluster.store(STORES[1]).close_gate(CHILD, &deletion().into()).expect("the store leads");
     run(&mut cluster, CHILD, TxnCommand::Rollback(Rollback { keys: vec!["r1".into()], start_ts }));
     gate.on_settled();
     run(&mut cluster, CHILD, deletion());

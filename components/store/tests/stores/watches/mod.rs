@@ -170,8 +170,7 @@ fn a_watch_gets_effects_and_not_requests() {
         (0..2).for_each(|_| run(&mut cluster, CHILD, commit.clone()));
     }
     let deletion = TxnCommand::DeleteRange(KeyRange::new("r", "s"));
-    let gate =
-        cluster.store(STORES[1]).close_gate(CHILD, &deletion.clone().into()).expect("it is in the feed");
+    let gate = cluster.store(STORES[1]).close_gate(CHILD, &deletion.clone().into()).expect("the store leads");
     gate.on_settled();
     run(&mut cluster, CHILD, deletion);
     assert_eq!(consumer.drain(&mut cluster), Ok(format!("p=1 -p t=brief -t q=2 -o..x r={large} -r -r..s")));
