@@ -41,6 +41,13 @@ fn on_admin(
     }
     // Splits and merges check the epoch themselves: a repeated one belongs to an earlier epoch, and is answered all the same.
     match (action, peer.check_leads(store_id, None)) {
+        (AdminAction::DestroyPeer(region), _)
+            if recovery::may_be_last(peer.region(), &region, &host.shared.lost_stores) =>
+        {
+            responder.reply(Err(Error::Refused(
+                "a recovery may need this replica: all later ones are lost".to_owned(),
+            )));
+        }
         (AdminAction::DestroyPeer(region), _) => {
             destroy::step(host, now.monotonic, region_id, DestroyStage::Ordered(Box::new(region), responder));
         }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use raft::MessageBody;
-use store::Error;
+use store::{AdminAction, Error};
 use types::{
     Epoch, KeyRange, Outcome, PeerId, PeerIdentity, PeerRole, RecoveryOrder, Region, RegionId, StoreId,
 };
@@ -132,6 +132,24 @@ fn a_peer_without_a_leader_is_discarded_only_behind_the_fence() {
     cluster.lose_power(&[FIRST], &[FIRST]);
     cluster.advance(Duration::from_secs(3));
     assert!(cluster.status(FIRST, RegionId::FIRST).is_none() && !cluster.has_remains(FIRST));
+}
+
+/// The region has moved away just before the loss, and placement knows that.
+#[test]
+fn placement_does_not_end_a_removed_peer_whose_successors_are_all_lost() {
+    let mut cluster = survivor();
+    cluster.pass(Duration::from_secs(11));
+    cluster.store(FIRST).recover(RecoveryOrder::Fence(vec![SECOND, THIRD])).expect("both are silent");
+    let mut moved = Region::clone(&cluster.region(FIRST));
+    moved.peers.retain(|peer| peer.store_id != FIRST);
+    moved.epoch.conf_version += 2;
+    assert!(is_refused(cluster.admin(FIRST, AdminAction::DestroyPeer(moved))));
+    cluster
+        .store(FIRST)
+        .recover(RecoveryOrder::Force(vec![(RegionId::FIRST, vec![])]))
+        .expect("the order is taken");
+    cluster.advance(Duration::from_secs(1));
+    assert_eq!(cluster.read(FIRST, get("a")), value("1"));
 }
 
 #[test]

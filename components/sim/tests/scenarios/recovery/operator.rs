@@ -21,19 +21,11 @@ pub(super) fn recover_from_loss(world: &mut World, asked: HostId, seed: u64) -> 
     // split, and so outdate a plan.
     wait(world, 20 * SECOND);
     let surveys = world.surveys();
-    let mut plan = match recovery::plan(surveys[0].cluster_id, &surveys, &[]) {
+    let plan = match recovery::plan(surveys[0].cluster_id, &surveys, &[]) {
         Err(Refusal::MajorityLeft) => return None,
         plan => plan.unwrap_or_else(|refusal| panic!("seed {seed}: {refusal}")),
     };
-    if !apply(world, &plan, asked, seed) {
-        // A plan has no word of placement, so it may count on a replica that was removed just before the loss. Once placement has a
-        // leader again, it sends that replica to the trash.
-        let next = recovery::plan(plan.cluster_id, &survey(world), &plan.lost_stores);
-        let next = next.unwrap_or_else(|refusal| panic!("seed {seed}: {refusal}"));
-        assert!(apply(world, &next, asked, seed), "seed {seed}: a second plan fits");
-        plan.regions.extend(next.regions);
-        plan.lost_ranges.extend(next.lost_ranges);
-    }
+    apply(world, &plan, asked, seed);
     let is_verified = (0..20).any(|_| {
         let coverage = recovery::coverage(&survey(world));
         coverage.unserved.is_empty() && coverage.lost_ranges.is_empty()
@@ -45,9 +37,8 @@ pub(super) fn recover_from_loss(world: &mut World, asked: HostId, seed: u64) -> 
     Some(plan)
 }
 
-/// Carries out a plan as the server does. The survivor that it asks loses power now and then. Returns false if the operator
-/// has to make a new plan.
-fn apply(world: &mut World, plan: &RecoveryPlan, asked: HostId, seed: u64) -> bool {
+/// Carries out a plan as the server does. The survivor that it asks loses power now and then.
+fn apply(world: &mut World, plan: &RecoveryPlan, asked: HostId, seed: u64) {
     let (mut rng, mut last) = (Rng::new(seed, "steps"), None);
     for _ in 0..400 {
         let step = recovery::next_step(plan, &survey(world))
@@ -63,7 +54,7 @@ fn apply(world: &mut World, plan: &RecoveryPlan, asked: HostId, seed: u64) -> bo
                     .iter()
                     .all(|id| call_placement(world, asked, RetireLostStore { store_id: *id }).is_some()) =>
             {
-                return true;
+                return;
             }
             Step::Retire(_) => Vec::new(),
         };
@@ -84,9 +75,7 @@ fn apply(world: &mut World, plan: &RecoveryPlan, asked: HostId, seed: u64) -> bo
             wait(world, 12 * SECOND);
         }
     }
-    let is_outdated = matches!(&last, Some(Step::Order { stage, .. }) if stage.ends_with("make a new plan"));
-    assert!(is_outdated, "seed {seed}: the recovery does not end: {last:?}\n{}", show(world));
-    false
+    panic!("seed {seed}: the recovery does not end: {last:?}\n{}", show(world));
 }
 
 /// Returns the surveys of the running stores, with the answers of placement.

@@ -14,12 +14,10 @@ use crate::{
     apply::ApplyWorker,
     error::{Error, Result},
     handle::Store,
-    mail::{ApplyMail, Birth, Effect, OperationMail, SplitStage, UpkeepMail},
+    health::state::lost_stores::LostStores,
+    mail::{ApplyMail, Birth, DestroyStage, Effect, OperationMail, SplitStage, UpkeepMail},
     replica::Replica,
-    request::{
-        Responder,
-        admin::{AdminAction, AdminRequest},
-    },
+    request::Responder,
     view::RegionView,
 };
 
@@ -59,12 +57,15 @@ impl Store {
         }
         tracing::warn!(region = region_id.0, "the recovery discards this outdated replica");
         let without = Region { peers, epoch: region.epoch.after_recovery(), ..Region::clone(&region) };
-        self.admin(AdminRequest {
-            region_id,
-            action: AdminAction::DestroyPeer(without),
-            responder: Responder::new(drop),
-        });
+        let order = DestroyStage::Ordered(Box::new(without), Responder::new(drop));
+        self.inner.router.send_operation(region_id, OperationMail::Destroy(order));
     }
+}
+
+/// Returns whether a removed peer may have the last copy of its keys: a recovery can force it, and the `newer` descriptor names only lost stores.
+pub(super) fn may_be_last(own: Option<&Region>, newer: &Region, lost_stores: &LostStores) -> bool {
+    let is_lost = |peer: &types::PeerIdentity| lost_stores.is_lost(peer.store_id);
+    own.is_some_and(|own| own.peers.iter().any(is_lost)) && newer.peers.iter().all(is_lost)
 }
 
 /// Begins an election without the lost stores. Every refusal is temporary or shows in the next survey, so it is only logged.
