@@ -108,6 +108,9 @@ pub(crate) const LEASE_WALL_GAIN_MAX_MS: u64 = 50;
 /// and a store heartbeat that crosses the earth takes 150 ms.
 pub(crate) const CLOCK_OFFSET_MAX_MS: u64 = 500;
 
+/// The time for which a write with a TTL waits for the time of another store. A leader that hears none for so long cannot commit either.
+pub(crate) const TIME_CHECK_WAIT_MAX: Duration = Duration::from_secs(3);
+
 /// The greatest difference with which the clock of one other store confirms that of a store that has just started. A
 /// first store heartbeat may be this late, and a smaller error is not worth refusing requests.
 pub(crate) const CLOCK_START_OFFSET_MAX_MS: u64 = STORE_HEARTBEAT_LATE_MAX_MS.unsigned_abs();

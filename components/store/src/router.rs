@@ -17,7 +17,10 @@ use crate::{
         OperationMail, RaftMail, RemoverMail, SizeMail, SnapshotMail, UpkeepMail,
     },
     message::{SleepMessage, SupportMessage},
-    request::read::{ConfirmedRead, ReadMail},
+    request::{
+        Admitted,
+        read::{ConfirmedRead, ReadMail},
+    },
 };
 
 /// The mailboxes of a store's actors.
@@ -42,6 +45,9 @@ pub(crate) struct Router {
 }
 
 impl Router {
+    /// The name of the liveness worker in its questions, which ask for the time.
+    pub(crate) const TIME_ASKER: u64 = u64::MAX;
+
     /// Returns the place of a region's raft worker.
     pub(crate) fn raft_at(&self, region_id: RegionId) -> usize {
         spread(region_id, self.raft.len())
@@ -103,6 +109,12 @@ impl Router {
             SupportMessage::Question(question) => {
                 self.liveness.send_or_run(1, LivenessMail::Question { from, question })
             }
+            SupportMessage::Confirmation(answer) if answer.question.asker == Router::TIME_ASKER => {
+                answer
+                    .time
+                    .into_iter()
+                    .for_each(|time| self.liveness.send_or_run(1, LivenessMail::Time(answer.question, time)));
+            }
             SupportMessage::Confirmation(answer) => match usize::try_from(answer.question.asker) {
                 Ok(at) if at < self.journal_asker() => {
                     let item_count = self.unconfirmed_counts[at].load(Ordering::Relaxed);
@@ -110,6 +122,14 @@ impl Router {
                 }
                 _ => self.journal.send(JournalMail::Confirmation(from, answer)),
             },
+        }
+    }
+
+    /// Hands writes to their raft workers. It runs none on this thread, so an actor may call it.
+    pub(crate) fn propose(&self, writes: Vec<Admitted>) {
+        if !writes.is_empty() {
+            let groups = Router::by_worker(self.raft.len(), writes, |write| write.proposal.context.region_id);
+            groups.into_iter().for_each(|(at, group)| self.raft[at].send(RaftMail::Propose(group)));
         }
     }
 

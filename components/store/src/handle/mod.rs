@@ -86,6 +86,10 @@ impl Store {
             let loads = admitted.extract_if(.., |it| it.proposal.context.is_load);
             router.snapshot.send_all(loads.map(|it| SnapshotMail::Load(Box::new(it))));
         }
+        if admitted.iter().any(|it| self.needs_time_check(&it.proposal)) {
+            let writes = admitted.extract_if(.., |it| self.needs_time_check(&it.proposal)).collect();
+            router.liveness.send_or_run(1, LivenessMail::TtlWrites(writes));
+        }
         for (at, group) in
             Router::by_worker(router.raft.len(), admitted, |admitted| admitted.proposal.context.region_id)
         {

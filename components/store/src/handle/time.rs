@@ -1,8 +1,11 @@
 //! The store's time as the rest of the process sees it, and the times in the cluster's state that are ahead of it.
 
-use types::{Instant, RegionId, SessionStamp, WallTime};
+use types::{Feature, Instant, RegionId, SessionStamp, WallTime};
 
-use crate::{error::Result, handle::Store, limits::CLOCK_LEAD_REPORTED_MIN_MS};
+use crate::{
+    error::Result, handle::Store, health::state::own::has_other_voters, limits::CLOCK_LEAD_REPORTED_MIN_MS,
+    request::Proposal,
+};
 
 /// The times in the cluster's state that are ahead of a store's time, each by its lead in milliseconds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -27,6 +30,15 @@ impl Store {
         let led = self.inner.views.find(RegionId::PLACEMENT).filter(|view| view.is_leader());
         let Some(region) = led.and_then(|view| view.region()) else { return Ok(()) };
         self.inner.health.time(self.inner.clock.monotonic()).check_among(self.ident().store_id, &region)
+    }
+
+    /// Returns whether a write waits until another store has checked this store's time (`health/worker/ttl_writes.rs`).
+    pub(super) fn needs_time_check(&self, proposal: &Proposal) -> bool {
+        let led =
+            || self.inner.views.find(proposal.context.region_id).filter(|view| view.is_leader())?.region();
+        proposal.request.command.shortest_ttl_seconds().is_some()
+            && self.inner.version.get().has(Feature::Confirmations)
+            && led().is_some_and(|region| has_other_voters(self.ident().store_id, &region))
     }
 
     /// Takes a timestamp that placement has given out.

@@ -93,7 +93,7 @@ impl<T> Confirmations<T> {
         &mut self,
         now: Instant,
         from: StoreId,
-        Confirmation { question, epoch }: Confirmation,
+        Confirmation { question, epoch, .. }: Confirmation,
     ) {
         if question.run == self.next.run
             && let Some(store) = self.answers.stores.get_mut(&from)

@@ -1,11 +1,12 @@
 //! The mail of the liveness worker.
 
-use types::StoreId;
+use types::{StoreId, WallTime};
 
 use crate::{
     disk::space::Space,
     health::state::fitness::LeaderPreference,
     message::{Probe, Question, SleepDigest, StoreHeartbeat, SupportEpoch, SupportRequest},
+    request::Admitted,
 };
 
 /// Mail of the liveness worker.
@@ -16,6 +17,10 @@ pub(crate) enum LivenessMail {
     Support { from: StoreId, request: SupportRequest, epoch: Option<SupportEpoch>, held_micros: u32 },
     /// Another store asks whether its support lasts.
     Question { from: StoreId, question: Question },
+    /// Writes that wait for another store's time.
+    TtlWrites(Vec<Admitted>),
+    /// That time.
+    Time(Question, WallTime),
     /// From another store, behind its other messages of that lane.
     Probe { from: StoreId, probe: Probe },
     /// The transport could not deliver.

@@ -6,7 +6,7 @@ use proto::{
     convert::{Error, Field, PeerMessage, Result, all, is_set, non_zero, required},
     raft::{self as wire, store_message::Message as Body},
 };
-use types::{Instant, KeyRange, PeerId, RegionId};
+use types::{Instant, KeyRange, PeerId, RegionId, WallTime};
 
 use super::{
     BarrierId, BarrierMessage, BarrierRequest, BarrierResponse, Confirmation, DeadKind, DeadRows, Follower,
@@ -157,6 +157,7 @@ impl TryFrom<Body> for StoreMessage {
             Body::EpochConfirmation(answer) => Support(SupportMessage::Confirmation(Confirmation {
                 question: required(answer.question, "EpochConfirmation", "question")?.try_into()?,
                 epoch: SupportEpoch::of_field(answer.epoch),
+                time: answer.time_millis.map(WallTime),
             })),
             Body::SupportQuestion(list) => decode_release(ReleaseStep::Asked, list)?,
             Body::SupportRelease(list) => decode_release(ReleaseStep::Granted, list)?,
@@ -275,9 +276,13 @@ fn encode_support(message: SupportMessage) -> Body {
             held_micros,
         }),
         SupportMessage::Question(question) => Body::EpochQuestion(question.into()),
-        SupportMessage::Confirmation(Confirmation { question, epoch }) => {
+        SupportMessage::Confirmation(Confirmation { question, epoch, time }) => {
             let (question, epoch) = (question.into_wire(), encode_epoch(epoch));
-            Body::EpochConfirmation(wire::EpochConfirmation { question, epoch })
+            Body::EpochConfirmation(wire::EpochConfirmation {
+                question,
+                epoch,
+                time_millis: time.map(|time| time.0),
+            })
         }
         SupportMessage::Release(step, followers) => {
             let list = wire::Followers { followers: followers.into_wire() };

@@ -2,7 +2,7 @@
 
 use std::num::NonZeroU64;
 
-use types::{Instant, PeerId, RegionId, Term};
+use types::{Instant, PeerId, RegionId, Term, WallTime};
 
 /// The name of an unbroken time in which one store supports one run of another. It never returns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -33,6 +33,8 @@ pub struct Question {
 pub struct Confirmation {
     pub question: Question,
     pub epoch: Option<SupportEpoch>,
+    /// The sender's time, if the question asks for it and the sender does not doubt it.
+    pub time: Option<WallTime>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

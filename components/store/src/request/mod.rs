@@ -162,6 +162,15 @@ pub(crate) struct Admitted {
     pub(crate) reservation: Reservation,
 }
 
+impl Admitted {
+    /// Ends a wait for another store. The region's queue would take it for an overload, and refuse every write while that store is far away.
+    pub(crate) fn arrive_again(&mut self, now: Instant) {
+        let waited = now.since(std::mem::replace(&mut self.arrived, now));
+        let timeout = &mut self.proposal.context.timeout;
+        *timeout = timeout.map(|it| it.saturating_sub(waited));
+    }
+}
+
 /// A read on its way to data.
 pub struct ReadRequest {
     pub context: RequestContext,

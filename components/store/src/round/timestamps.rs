@@ -93,10 +93,7 @@ impl RaftWorker {
         self.timestamp_waits.is_answering = true;
         for (mut admitted, need) in std::mem::take(&mut self.timestamp_waits.asked) {
             admitted.proposal.responder.marks().stamped = now;
-            // The region's queue would take this wait for an overload, and refuse every write while placement is far away.
-            let waited = now.since(std::mem::replace(&mut admitted.arrived, now));
-            let timeout = &mut admitted.proposal.context.timeout;
-            *timeout = timeout.map(|it| it.saturating_sub(waited));
+            admitted.arrive_again(now);
             let region_id = admitted.proposal.context.region_id;
             let peer = self.peers.get_mut(&region_id);
             let decided = match (timestamp, need) {

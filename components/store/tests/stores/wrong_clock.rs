@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use store::{Error, RequestContext};
-use types::{Answer, Command, CompareAndSwap, Outcome, Query, Reason, RegionId, StoreId};
+use types::{Answer, Command, CompareAndSwap, Outcome, Pair, Query, Reason, RegionId, StoreId};
 
 use crate::{
     FIRST,
@@ -96,6 +96,23 @@ fn a_store_whose_clocks_have_stood_still_takes_the_time_of_the_only_other_one() 
     assert_eq!(off_clocks(&cluster), [WRONG]);
     set_ahead(&mut cluster, WRONG, 20_000);
     check(&mut cluster, &[]);
+}
+
+/// No other store can be elected meanwhile, so the write commits.
+#[test]
+fn a_write_that_has_waited_for_a_paused_leader_gets_its_whole_ttl() {
+    let mut cluster = with_lock();
+    cluster.kill(THIRD);
+    cluster.pass(WHILE);
+    for _ in 0..200 {
+        cluster.stall(FIRST, Duration::from_millis(100));
+        cluster.parts(FIRST).1.miss(Duration::from_millis(100));
+    }
+    let put = Command::Put(Pair { key: "brief".into(), value: "owner".into(), ttl_seconds: 15 });
+    let context = RequestContext { region_id: RegionId::FIRST, ..RequestContext::default() };
+    assert_eq!(cluster.submit(FIRST, context, put), Ok(Outcome::Done));
+    cluster.pass(Duration::from_secs(10));
+    assert_eq!(cluster.read_replica(WRONG, get("brief")), value("owner"));
 }
 
 #[test]

@@ -240,7 +240,11 @@ mod tests {
                 ts: Timestamp(5),
             })),
             StoreMessage::Support(SupportMessage::Question(question)),
-            StoreMessage::Support(SupportMessage::Confirmation(Confirmation { question, epoch })),
+            StoreMessage::Support(SupportMessage::Confirmation(Confirmation {
+                question,
+                epoch,
+                time: Some(types::WallTime(11)),
+            })),
             StoreMessage::Sleep(SleepMessage::Digest(SleepDigest { count: 3, sum: u64::MAX })),
             StoreMessage::Sleep(SleepMessage::Compare),
             StoreMessage::Sleep(SleepMessage::Sleepers(SleeperList { section, sleepers: sleepers.to_vec() })),

@@ -60,6 +60,10 @@ pub(crate) struct StoreTime {
     is_doubted: bool,
 }
 
+pub(crate) fn has_other_voters(store_id: StoreId, region: &Region) -> bool {
+    region.peers.iter().any(|peer| peer.store_id != store_id && peer.role != PeerRole::Learner)
+}
+
 impl StoreTime {
     /// Refuses a request of a region while the time is doubted: a wrong time would hide values from a read, and would
     /// stay in the region clock after a write. No row of placement expires.
@@ -69,9 +73,7 @@ impl StoreTime {
 
     /// Refuses a time that is doubted. The only voter of a region is a majority of its clocks.
     pub(crate) fn check_among(self, store_id: StoreId, region: &Region) -> Result<()> {
-        let has_other_voters =
-            || region.peers.iter().any(|peer| peer.store_id != store_id && peer.role != PeerRole::Learner);
-        if self.is_doubted && has_other_voters() {
+        if self.is_doubted && has_other_voters(store_id, region) {
             return Err(Error::busy(
                 "no other store has confirmed this store's clock since its start: if that lasts, check the clocks and `sheaf status`",
             ));

@@ -9,6 +9,7 @@ mod pause;
 mod progress;
 mod speed;
 mod threads;
+mod ttl_writes;
 
 use std::{
     collections::BTreeMap,
@@ -25,6 +26,7 @@ use self::{
     clock::{OtherClocks, WallClock},
     fitness::Fitness,
     pair::OtherStore,
+    ttl_writes::TtlWrites,
 };
 use crate::{
     config::Config,
@@ -73,6 +75,7 @@ pub(crate) struct Liveness {
     /// Of each raft worker.
     pulses: Vec<Pulse>,
     clock: WallClock,
+    ttl_writes: TtlWrites,
     fitness: Fitness,
 }
 
@@ -84,6 +87,7 @@ impl Liveness {
             next_heartbeat: Instant::ZERO,
             pulses: vec![Pulse::new(now.monotonic); shared.config.raft_worker_count],
             clock: WallClock::new(now.monotonic, own::wall_lead_ms(now)),
+            ttl_writes: TtlWrites::new(shared, Arc::clone(&transport)),
             fitness: Fitness::new(shared),
             parts: Parts::of(shared),
             ident: shared.ident,
@@ -113,8 +117,14 @@ impl Liveness {
             // This worker withdraws an epoch before it lets the raft workers vote, so the answer is never out of date.
             LivenessMail::Question { from, question } => {
                 let epoch = self.stores.get(&from).and_then(|store| store.given_support.epoch());
-                let answer = SupportMessage::Confirmation(Confirmation { question, epoch });
+                let time = (question.asker == Router::TIME_ASKER && !self.clock.is_doubted())
+                    .then(|| self.parts.health.time(now).wall);
+                let answer = SupportMessage::Confirmation(Confirmation { question, epoch, time });
                 self.transport.send(from, Lane::Liveness, vec![StoreMessage::Support(answer)]);
+            }
+            LivenessMail::TtlWrites(writes) => self.ttl_writes.hold(writes),
+            LivenessMail::Time(question, time) => {
+                self.ttl_writes.on_answer(now, question, [self.parts.health.time(now).wall, time])
             }
             LivenessMail::Stores(stores) => self.on_stores(now, &stores),
             LivenessMail::Probe { from, probe } => {
@@ -408,6 +418,7 @@ impl Liveness {
             self.tell(now, id);
         }
         self.judge_clock(clocks);
+        self.ttl_writes.tick(now, self.stores.keys().copied());
         // 4. Judge progress.
         self.judge_progress(now);
     }
@@ -428,6 +439,10 @@ impl Worker for Liveness {
             // Clients wait for this judgement, so it does not wait for the next tick.
             self.judge_clock(now);
         }
+        self.ttl_writes.ask(|| {
+            let live = self.stores.iter().filter(|(_, store)| store.is_live());
+            live.min_by_key(|(_, store)| store.link.round_trip().unwrap_or(Duration::MAX)).map(|(id, _)| *id)
+        });
         self.withdraw_support(now.monotonic);
         self.judge_self(now.monotonic);
     }
