@@ -112,6 +112,8 @@ pub struct Standby {
     pub at: Timestamp,
     /// They have none from this one on.
     pub upto: Timestamp,
+    /// The time of this cluster at which `at` was reached.
+    pub reached_at: WallTime,
 }
 
 impl Standby {
@@ -120,9 +122,10 @@ impl Standby {
         self.feed_id != 0
     }
 
+    /// Returns the age of the last change. Even by a clock that is ahead, none is younger than its arrival.
     #[must_use]
     pub fn lag(self, now: WallTime) -> Duration {
-        Duration::from_millis(now.0.saturating_sub(self.at.time().0))
+        Duration::from_millis(now.0.saturating_sub(self.at.time().min(self.reached_at).0))
     }
 }
 

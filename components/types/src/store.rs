@@ -288,13 +288,21 @@ impl ClusterSettings {
         }
     }
 
-    /// Returns whether the last backup is older than `backup_max_age`, or missing although that is set.
+    /// Returns the progress of this cluster as a standby, if it is one.
+    #[must_use]
+    pub fn standby(&self) -> Option<crate::Standby> {
+        self.restore.as_ref()?.standby
+    }
+
+    /// Returns whether the last backup is older than `backup_max_age`, or missing although that is set. A standby takes none.
     #[must_use]
     pub fn is_backup_overdue(&self, now: WallTime) -> bool {
         let is_old = |last: &LastBackup| {
             Duration::from_millis(now.0.saturating_sub(last.taken_at.0)) > self.backup_max_age
         };
-        !self.backup_max_age.is_zero() && self.last_backup.as_ref().is_none_or(is_old)
+        !self.backup_max_age.is_zero()
+            && self.standby().is_none()
+            && self.last_backup.as_ref().is_none_or(is_old)
     }
 
     /// Returns whether a store is in a zone that should lead.

@@ -21,6 +21,6 @@ messages! {
     StoredPair => admin::StoredPair { key, value, expires as expires_at_millis }
     LastBackup => placement::LastBackup { id, taken_at as taken_at_millis, corrupt_count }
     OpenRestore => placement::OpenRestore { backup_id, origin, range, owner, stage, standby }
-    Standby => placement::Standby { feed_id, at, upto }
+    Standby => placement::Standby { feed_id, at, upto, reached_at as reached_at_millis }
     Restores => placement::Restores { open, revision }
 }

@@ -299,6 +299,7 @@ mod tests {
     fn open_restore() -> types::OpenRestore {
         types::OpenRestore {
             standby: Some(types::Standby {
+                reached_at: types::WallTime(97),
                 feed_id: 1,
                 at: types::txn::Timestamp(2),
                 upto: types::txn::Timestamp(3),

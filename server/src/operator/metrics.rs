@@ -73,7 +73,7 @@ fn set_by_settings(settings: &ClusterSettings, now: WallTime) {
     gauge!(names::BACKUP_OVERDUE).set(u8::from(settings.is_backup_overdue(now)));
     gauge!(names::BACKUP_LAG).set(settings.feeds.backup_lag(now).map(|(_, lag)| lag).unwrap_or_default());
     gauge!(names::TXN_SAFE_POINT_LAG).set(settings.safe_point_lag(now));
-    let standby = settings.restore.as_ref().and_then(|open| open.standby);
+    let standby = settings.standby();
     gauge!(names::RESTORE_OPEN)
         .set(u8::from(settings.restore.is_some() && standby.is_none_or(|it| !it.can_follow())));
     gauge!(names::STANDBY_LAG).set(standby.map(|it| it.lag(now)).unwrap_or_default());

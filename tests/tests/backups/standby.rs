@@ -180,8 +180,8 @@ async fn a_promotion_refuses_a_wrong_repository_and_does_not_lose_the_changes_be
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn later_timestamps_are_above_those_of_a_primary_whose_clock_is_ahead() -> Result<()> {
+/// Ends the standby of a primary whose clock is an hour ahead.
+async fn end_ahead(is_promoted: bool) -> Result<()> {
     let options = || Options { stores: 1, keys: KeyMode::Txn, ..Options::default() };
     let (mut machines, standby) =
         (tests::FaultyMachines::start(options()).await?, Cluster::start(options()).await?);
@@ -191,13 +191,30 @@ async fn later_timestamps_are_above_those_of_a_primary_whose_clock_is_ahead() ->
     let (theirs, own) = (primary.client().await?, standby.client().await?);
     theirs.put("key", "old").await?;
     let ts = theirs.timestamp().await?;
-    let _saver = spawn(&format!("backup follow {place}"), &cluster_variable(primary))?;
+    let saver = spawn(&format!("backup follow {place}"), &cluster_variable(primary))?;
     let _follower = keep(&standby, &place, "").await?;
     await_standby(&standby, Timestamp::UNIX_EPOCH).await?;
     ensure!(own.timestamp().await? < ts);
-    standby.sheaf(&format!("backup promote {place} --yes"), 0).await?;
+    drop(saver);
+    standby.sheaf("setting set backup_max_age 1s --yes", 0).await?;
+    eventually("the lag to show", TIMEOUT, async || {
+        let [lag, overdue] =
+            standby.metrics(0, ["sheaf_standby_lag_seconds", "sheaf_backup_overdue"]).await?;
+        ensure!(lag > 3.0 && overdue == 0.0, "{lag} s, {overdue}");
+        Ok(())
+    })
+    .await?;
+    let line =
+        if is_promoted { format!("backup promote {place} --yes") } else { "backup abandon --yes".to_owned() };
+    standby.sheaf(&line, 0).await?;
     ensure!(own.timestamp().await? > ts && own.get("key").await? == Some("old".into()));
     own.put("key", "new").await?;
     assert_eq!(own.get("key").await?, Some("new".into()));
     Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn later_timestamps_are_above_those_of_a_primary_whose_clock_is_ahead() -> Result<()> {
+    Box::pin(end_ahead(true)).await?;
+    Box::pin(end_ahead(false)).await
 }

@@ -406,6 +406,11 @@ fn record_of(manifest: &Manifest, options: &RestoreOptions, owner: u64) -> OpenR
         range: options.range.clone(),
         owner,
         stage: RestoreStage::Writing,
-        standby: options.at.filter(|_| options.is_standby).map(|at| Standby { feed_id: 0, at, upto: at }),
+        standby: options.at.filter(|_| options.is_standby).map(|at| Standby {
+            feed_id: 0,
+            at,
+            upto: at,
+            reached_at: Timestamp(owner).time(),
+        }),
     }
 }

@@ -138,9 +138,7 @@ impl Watch {
         };
         let dropped = async { drop(settings.wait_for(is_dropped).await) };
         let mut of_standby = state.access.settings.subscribe();
-        let is_standby =
-            |it: &ClusterSettings| it.restore.as_ref().is_some_and(|open| open.standby.is_some());
-        let standby = async { drop(of_standby.wait_for(is_standby).await) };
+        let standby = async { drop(of_standby.wait_for(|it| it.standby().is_some()).await) };
         tokio::select! {
             biased;
             () = standby => Err(Status::failed_precondition("this cluster is a standby, and serves no watch")),

@@ -87,6 +87,7 @@ pub(super) fn settings() -> ClusterSettings {
         keyspaces: vec![types::Keyspace { id: 7, name: "shop".to_owned() }],
         restore: Some(Box::new(types::OpenRestore {
             standby: Some(types::Standby {
+                reached_at: types::WallTime(97),
                 feed_id: 1,
                 at: types::txn::Timestamp(2),
                 upto: types::txn::Timestamp(3),

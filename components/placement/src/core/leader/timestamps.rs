@@ -74,12 +74,10 @@ impl Timestamps {
             return;
         }
         let (now, mut given) = (cluster.now, Vec::new());
-        // Only a promotion counts, so that a wrong clock of the other cluster does not spread before it has to.
-        let promoted =
-            cluster.settings.restore.iter().filter(|open| open.stage == types::RestoreStage::Complete);
-        promoted
-            .filter_map(|open| open.standby)
-            .for_each(|it| self.tso.pass(it.upto.time().0, now.monotonic));
+        // Only the end of a standby counts, so that a wrong clock of the other cluster does not spread before it has to.
+        let ending =
+            cluster.settings.restore.iter().filter(|open| open.stage != types::RestoreStage::Writing);
+        ending.filter_map(|open| open.standby).for_each(|it| self.tso.pass(it.upto.time().0, now.monotonic));
         self.waiting.retain(|(caller, count)| match self.tso.take(now, *count) {
             Ok(timestamp) => {
                 given.push((*caller, timestamp));
