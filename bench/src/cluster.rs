@@ -4,7 +4,7 @@ use std::{path::PathBuf, pin::pin, rc::Rc};
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use bytes::Bytes;
-use client::{Client, Credentials, KeyRange, Options, PeerIdentity, Region, core::RetryPolicy};
+use client::{Client, Credentials, KeyMode, KeyRange, Options, PeerIdentity, Region, core::RetryPolicy};
 use ctl::{Code, Failure, Moment};
 use proto::pdpb::{
     GetAllStoresRequest, GetStoreRequest, RequestHeader, ScatterRegionRequest, pd_client::PdClient,
@@ -29,6 +29,7 @@ pub(crate) struct Description {
     pub(crate) stores: Stores,
     pub(crate) retry: RetryPolicy,
     pub(crate) streams_per_store: usize,
+    pub(crate) has_transactions: bool,
 }
 
 /// The origin of a cluster's stores.
@@ -213,8 +214,7 @@ async fn connect(description: &Description, seeds: &[String], credentials: &Cred
 /// without all its replicas is cheaper than a replicated one, and would flatter the result.
 async fn assemble(description: &Description, spawned: &Spawned, store_count: usize) -> Result<Cluster> {
     if description.system == System::Sheaf {
-        let has_transactions = description.spawn().is_some_and(|spawn| spawn.has_transactions);
-        let init = if has_transactions { "init --keys txn" } else { "init" };
+        let init = if description.has_transactions { "init --keys txn" } else { "init" };
         poll_for(CLUSTER_WAIT_MAX, async || spawned.operate(init).await)
             .await
             .context("initialize the cluster")?;
@@ -240,18 +240,17 @@ async fn assemble(description: &Description, spawned: &Spawned, store_count: usi
 
 /// Connects once, and asks for the stores.
 async fn look(description: &Description, seeds: &[String], credentials: &Credentials) -> Result<Cluster> {
-    let Description { system, retry, streams_per_store, .. } = *description;
+    let Description { system, retry, streams_per_store, has_transactions, .. } = *description;
     let (driver, stores) = match system {
         System::Sheaf | System::Tikv => {
-            let retry = RetryPolicy { has_sessions: retry.has_sessions && system == System::Sheaf, ..retry };
             let options = Options { retry, streams_per_store, credentials: credentials.clone() };
-            let leader = if system == System::Tikv {
-                Some(ctl::Context::new(seeds, credentials)?.pd_leader().await?)
+            let client = if system == System::Tikv {
+                let leader = ctl::Context::new(seeds, credentials)?.pd_leader().await?;
+                let key_mode = if has_transactions { KeyMode::Txn } else { KeyMode::Raw };
+                Client::connect_to_tikv(&[&[leader], seeds].concat(), options, key_mode).await?
             } else {
-                None
+                Client::connect_with(seeds, options).await?
             };
-            let seeds: Vec<_> = leader.iter().chain(seeds).collect();
-            let client = Client::connect_with(&seeds, options).await?;
             let stores = list_stores(&client, credentials).await?;
             (Driver::Regions(client), stores)
         }

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 pub(crate) enum System {
     #[default]
     Sheaf,
-    /// With raw keys. The addresses are those of PD.
+    /// The addresses are those of PD.
     Tikv,
     Etcd,
 }

@@ -147,6 +147,7 @@ mod tests {
             ("get --verify --replicas any", "--replicas leader"),
             ("put --ttl 1500ms", "whole seconds"),
             ("put --system etcd --regions 2", "no regions"),
+            ("run --system etcd --workload bank", "no bank"),
             ("run --workload QUEUE --dist uniform", "no other --dist"),
             ("sweep", "--p99 10ms"),
             ("sweep --over regions", "needs --spawn"),

@@ -114,7 +114,7 @@ impl Options {
                 self.ttl.is_some_and(|ttl| ttl.is_zero() || ttl.subsec_nanos() > 0),
                 "--ttl takes whole seconds, at least 1",
             ),
-            (is_other && self.txn, "transactions run only on Sheaf"),
+            (is_etcd && mix.write.is_transfer(), "the driver for etcd runs no bank"),
             (self.txn && self.ttl.is_some(), "the keys of transactions have no --ttl"),
             (self.txn && has_replicas, "transactions read only from leaders"),
             (is_other && self.keyspace.is_some(), "--keyspace works only on Sheaf"),
@@ -167,7 +167,6 @@ impl Options {
                     settings,
                     has_tls: self.tls,
                     has_ttl: self.ttl.is_some(),
-                    has_transactions: self.txn,
                 })
             }
             None => Stores::Given {
@@ -182,7 +181,13 @@ impl Options {
             retry_idempotent: self.retry_writes,
             ..RetryPolicy::default()
         };
-        Ok(Description { system: self.system, stores, retry, streams_per_store: self.streams.into() })
+        Ok(Description {
+            system: self.system,
+            stores,
+            retry,
+            streams_per_store: self.streams.into(),
+            has_transactions: self.txn,
+        })
     }
 
     /// Returns the runs to make: those of a sweep, or else `--runs` of one plan.

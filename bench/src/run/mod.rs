@@ -92,7 +92,8 @@ async fn prepare(plan: &Plan, description: &Description) -> Result<Prepared> {
     let fsync = cluster.spawned.as_ref().map(|spawned| host::probe_fsync(spawned.dir()));
     let fsync = fsync.transpose().context("probe the disk")?;
     let (mut phases, client) = (Vec::new(), cluster.driver.client());
-    if plan.needs_transactions && client.is_none_or(|client| !client.is_transactional()) {
+    // Every request of etcd is a transaction.
+    if plan.needs_transactions && client.is_some_and(|client| !client.is_transactional()) {
         let failure = Failure::new(Code::Refused, "the cluster has no transactions");
         bail!(failure.hint("create one with `sheaf init --keys txn`, or pass --spawn 3"));
     }

@@ -40,7 +40,6 @@ pub(crate) struct Spawn {
     pub(crate) has_tls: bool,
     /// True if values expire, which TiKV must know from its start.
     pub(crate) has_ttl: bool,
-    pub(crate) has_transactions: bool,
 }
 
 /// Child stores. Dropping this value ends them and removes their directory.

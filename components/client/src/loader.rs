@@ -19,7 +19,7 @@ use crate::{
 pub struct Loader(Client);
 
 impl Client {
-    /// Connects like [`Client::connect_without_deadlines`] to TiKV, which has no sessions, and does not tell the form of its keys.
+    /// Connects to TiKV, which has no sessions, and does not tell the form of its keys.
     /// The first of the addresses that answers must be PD's leader.
     pub async fn connect_to_tikv(
         addresses: &[String],
@@ -27,9 +27,18 @@ impl Client {
         key_mode: KeyMode,
     ) -> Result<Client> {
         options.retry.has_sessions = false;
-        let mut driver = Driver::connect_as(addresses, options, key_mode).await?;
+        Ok(Client {
+            driver: Arc::new(Driver::connect_as(addresses, options, key_mode).await?),
+            session: None,
+        })
+    }
+
+    /// Returns a client like that of [`Client::connect_without_deadlines`].
+    #[must_use]
+    pub fn without_deadlines(&self) -> Client {
+        let mut driver = self.driver.sibling();
         driver.has_deadlines = false;
-        Ok(Client { driver: Arc::new(driver), session: None })
+        Client { driver: Arc::new(driver), session: None }
     }
 
     /// Returns a client for a bulk load of keys in ascending order. Each of its batch puts should have a few mebibytes, which

@@ -1,10 +1,6 @@
 //! The tables of `make bench-large`: gigabytes of data, three sizes of values, and a steady load. The systems take turns.
 
-use std::{
-    collections::BTreeMap,
-    fs,
-    path::{Path, PathBuf},
-};
+use std::{collections::BTreeMap, fs, path::PathBuf};
 
 use anyhow::Result;
 use serde_json::Value;
@@ -13,7 +9,7 @@ use tests::{
     results::{self, Table},
 };
 
-use crate::systems::{self, PAGE, SYSTEMS, grouped, header, millis, number};
+use crate::systems::{self, PAGE, SYSTEMS, grouped, header, kept_report, millis, number};
 
 const TABLE: &str = "large";
 
@@ -78,7 +74,8 @@ pub(crate) async fn measure(options: &Options) -> Result<()> {
         for at in systems.iter().copied().filter(|at| !flags.contains("--regions") || SYSTEMS[*at] != "etcd")
         {
             let path = options.reports.join(format!("{place}-{}.json", SYSTEMS[at]));
-            let line = format!("{verb} --spawn 3 {flags} --duration {}s", options.seconds_of(place, at));
+            let line =
+                format!("{verb} --spawn 3 {flags} {FLAGS} --duration {}s", options.seconds_of(place, at));
             let report = match kept_report(&path, SYSTEMS[at], &line).await {
                 Ok(report) => report,
                 Err(error) if at == 0 => return Err(error),
@@ -117,14 +114,6 @@ impl Options {
         }
         self.seconds * LOADS[place].3
     }
-}
-
-/// Returns the report at `path`, and measures first if there is none.
-async fn kept_report(path: &Path, system: &str, line: &str) -> Result<Value> {
-    if !path.exists() {
-        fs::write(path, systems::report(system, &format!("{line} {FLAGS}")).await?.to_string())?;
-    }
-    Ok(serde_json::from_slice(&fs::read(path)?)?)
 }
 
 fn rate(report: &Value, verb: &str) -> f64 {
@@ -200,7 +189,8 @@ async fn ceilings_table(options: &Options) -> Result<Table> {
     let mut table =
         header("one store, 4,096 in flight | log writer | inserter | flush | ceiling, puts a second");
     for (place, (name, flags)) in CEILING_LOADS.into_iter().enumerate() {
-        let line = format!("put --spawn 1 --concurrency 4096 {flags} --duration {}s", options.seconds / 2);
+        let line =
+            format!("put --spawn 1 --concurrency 4096 {flags} {FLAGS} --duration {}s", options.seconds / 2);
         let report =
             kept_report(&options.reports.join(format!("ceiling-{place}.json")), SYSTEMS[0], &line).await?;
         let micros =

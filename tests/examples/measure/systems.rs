@@ -1,6 +1,7 @@
 //! Runs of `sheaf bench` against Sheaf, TiKV and etcd, and the page that gets their tables.
 
 use std::{
+    fs,
     path::Path,
     process::{Output, Stdio},
 };
@@ -55,6 +56,14 @@ pub(crate) async fn report(system: &str, line: &str) -> Result<Value> {
         report["verdict"]["notes"]
     );
     Ok(report)
+}
+
+/// Returns the report at `path`, and measures first if there is none.
+pub(crate) async fn kept_report(path: &Path, system: &str, line: &str) -> Result<Value> {
+    if !path.exists() {
+        fs::write(path, report(system, line).await?.to_string())?;
+    }
+    Ok(serde_json::from_slice(&fs::read(path)?)?)
 }
 
 /// Prints a table, and puts it into its result file and its page.

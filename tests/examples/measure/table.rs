@@ -1,37 +1,33 @@
-//! The table of `make bench`: `sheaf bench` against Sheaf, and against TiKV and etcd if they are installed. The systems take
+//! The tables of `make bench`: `sheaf bench` against Sheaf, and against TiKV and etcd if they are installed. The systems take
 //! turns, so that a drift of the machine hits all alike.
 
 use std::{collections::BTreeMap, fs, path::PathBuf};
 
 use anyhow::Result;
 use serde_json::{Value, json};
-use tests::results;
+use tests::results::{self, Table};
 
-use crate::systems::{self, PAGE, SYSTEMS, grouped, header, millis, number};
+use crate::systems::{self, PAGE, SYSTEMS, grouped, header, number};
 
-/// The table of each other system. A run without that system keeps its table, so that no ratio mixes two runs.
-const TABLES: [(&str, &str); 2] = [("etcd", "systems"), ("TiKV", "tikv")];
-
-/// The verb, the requests in flight and the regions of each load.
-type Load = (&'static str, u32, u32);
-
-const LOADS: [Load; 7] = [
-    ("put", 512, 1),
-    ("put", 512, 32),
-    ("put", 512, 1_000),
-    ("put", 1, 1),
-    ("get", 512, 1),
-    ("get", 512, 1_000),
-    ("get", 1, 1),
+/// The name of each workload, its words, and its kind of request in a report.
+const WORKLOADS: [(&str, &str, &str); 3] = [
+    ("puts", "put", "put"),
+    ("gets", "get", "get"),
+    ("transactions", "run --txn --workload batch-put --batch 4", "batch_put"),
 ];
 
-/// The flags of all runs.
-const FLAGS: &str = "--keys 20k --warmup 2s";
+const REGIONS: [u32; 3] = [1, 128, 1_000];
+
+/// The flags of all runs. A transaction may lose every attempt to a conflict, which the table shows as a warning.
+const FLAGS: &str = "--spawn 3 --keys 100k --warmup 2s --errors-max 1%";
+
+/// The requests in flight at full load.
+const FULL_CONCURRENCY: u32 = 512;
 
 #[derive(clap::Args)]
 pub(crate) struct Options {
     /// The length of each run.
-    #[arg(long, default_value_t = 10)]
+    #[arg(long, default_value_t = 8)]
     seconds: u64,
     /// The number of runs of each load against each system.
     #[arg(long, default_value_t = systems::RUN_COUNT, value_parser = clap::value_parser!(u32).range(1..))]
@@ -39,137 +35,195 @@ pub(crate) struct Options {
     /// The file for the figures as JSON.
     #[arg(long, default_value = "sheaf-bench-table.json")]
     report: PathBuf,
-    /// The page whose table is replaced.
+    /// A directory that keeps the report of each run. A report that is there is not measured again.
+    #[arg(long)]
+    reports: Option<PathBuf>,
+    /// The page whose tables are replaced.
     #[arg(long, default_value = PAGE)]
     page: PathBuf,
 }
 
-/// The reports of one load against one system.
-struct Runs(Vec<Value>);
+/// The intensity of a load. Each has its own table.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Level {
+    Full,
+    /// Of the rate that the slowest system has had at full load, so that all do the same work.
+    Tenth,
+    OneClient,
+}
 
-/// The runs, by the places of load and system.
-type Results = BTreeMap<(usize, usize), Runs>;
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Load {
+    level: Level,
+    /// The place in [`WORKLOADS`].
+    workload: usize,
+    regions: u32,
+}
+
+/// The reports of a load, by the place of the system, and then by round.
+type Runs = BTreeMap<usize, Vec<Value>>;
 
 pub(crate) async fn measure(options: &Options) -> Result<()> {
-    TABLES.iter().try_for_each(|(_, name)| results::check_place(&options.page, name))?;
-    let systems = systems::installed().await?;
-    let mut results = Results::new();
+    Level::ALL.iter().try_for_each(|level| results::check_place(&options.page, level.table()))?;
+    let (installed, scratch) = (systems::installed().await?, tempfile::tempdir()?);
+    let folder = options.reports.as_deref().unwrap_or(scratch.path());
+    fs::create_dir_all(folder)?;
+    let mut results = BTreeMap::<Load, Runs>::new();
     for round in 1..=options.runs {
-        for (place, load @ (verb, in_flight, regions)) in LOADS.into_iter().enumerate() {
-            for at in systems.iter().copied().filter(|at| regions == 1 || SYSTEMS[*at] != "etcd") {
-                let report = report(
-                    options,
-                    SYSTEMS[at],
-                    &format!("{verb} --concurrency {in_flight} --regions {regions}"),
-                )
-                .await?;
-                println!(
-                    "round {round}: {}, {}: {:.0}/s",
-                    name(load),
-                    SYSTEMS[at],
-                    number(&report, &format!("/ops/{verb}/per_second"))
+        for load in Load::all() {
+            let line = format!("{} {FLAGS} --duration {}s", load.words(&results), options.seconds);
+            for at in installed.iter().copied().filter(|at| load.regions == 1 || SYSTEMS[*at] != "etcd") {
+                let name = format!(
+                    "{}-{}-{}-{}-{round}",
+                    load.level.table(),
+                    load.name(),
+                    load.regions,
+                    SYSTEMS[at]
                 );
-                results.entry((place, at)).or_insert_with(|| Runs(Vec::new())).0.push(report);
+                let report =
+                    systems::kept_report(&folder.join(format!("{name}.json")), SYSTEMS[at], &line).await?;
+                println!("{name}: {:.0}/s", load.figure(&report, "per_second"));
+                results.entry(load).or_default().entry(at).or_default().push(report);
             }
         }
     }
-    let mut rows: Vec<_> =
-        results.iter().map(|((place, at), runs)| runs.row(LOADS[*place], SYSTEMS[*at])).collect();
-    let idle = report(options, SYSTEMS[0], "put --rate 1 --regions 1000").await?;
-    let core_percent = 100.0 * number(&idle, "/costs/total/cpu_seconds") / options.seconds as f64;
-    rows.push(json!({ "system": "sheaf", "load": "idle", "core_percent": core_percent }));
-    fs::write(&options.report, format!("{:#}\n", json!({ "schema": "sheaf.bench.table/v1", "rows": rows })))?;
-    if systems.len() == 1 {
-        println!(
-            "{}The page keeps its tables, which have other systems.",
-            results::markdown(&table(&results, 0))
-        );
-    }
-    for (system, name) in TABLES {
-        if let Some(other) = systems.iter().find(|at| SYSTEMS[**at] == system) {
-            publish(options, &results, *other, name)?;
+    let rows = results
+        .iter()
+        .flat_map(|(load, runs)| runs.iter().map(|(at, reports)| load.json(SYSTEMS[*at], reports)));
+    let document = json!({ "schema": "sheaf.bench.table/v2", "rows": Vec::from_iter(rows) });
+    fs::write(&options.report, format!("{document:#}\n"))?;
+    let firsts =
+        results.values().next().into_iter().flatten().map(|(at, reports)| (SYSTEMS[*at], &reports[0]));
+    let command = format!("sheaf bench … {FLAGS} --duration {}s --regions N --system NAME", options.seconds);
+    let origin = systems::origin(command, options.runs, &Vec::from_iter(firsts));
+    for level in Level::ALL {
+        if installed.len() == SYSTEMS.len() {
+            systems::publish(&options.page, level.table(), &origin, &table(level, &results))?;
+        } else {
+            println!("{}", results::markdown(&table(level, &results)));
         }
     }
     Ok(())
 }
 
-async fn report(options: &Options, system: &str, line: &str) -> Result<Value> {
-    systems::report(system, &format!("{line} --spawn 3 {FLAGS} --duration {}s", options.seconds)).await
-}
-
-fn publish(options: &Options, results: &Results, other: usize, name: &str) -> Result<()> {
-    let firsts = [0, other].map(|at| (SYSTEMS[at], &results[&(0, at)].0[0]));
-    let command = format!(
-        "sheaf bench put|get --spawn 3 {FLAGS} --duration {}s --concurrency N --regions N --system NAME",
-        options.seconds
-    );
-    let origin = systems::origin(command, options.runs, &firsts);
-    systems::publish(&options.page, name, &origin, &table(results, other))
-}
-
-/// Returns the table of Sheaf and the system at this place.
-fn table(results: &Results, other: usize) -> results::Table {
-    let mut table = header(
-        "load | system | per second | least to most | Sheaf ÷ system | p50 | p99 | CPU per request | \
-         bytes written per byte | warnings",
-    );
-    let shown = results.iter().filter(|((_, at), _)| [0, other].contains(at));
-    table.extend(shown.map(|((place, at), runs)| runs.line(LOADS[*place], *at, &results[&(*place, 0)])));
+fn table(level: Level, results: &BTreeMap<Load, Runs>) -> Table {
+    let (subject, main) = match level {
+        Level::Full => ("full load", "per second"),
+        Level::Tenth => ("a tenth", "p50, ms"),
+        Level::OneClient => ("one client", "p50, ms"),
+    };
+    let mut table = header(&format!(
+        "{subject} | regions | {main}: Sheaf | TiKV | etcd | times as good as TiKV | as etcd | p99, ms | CPU per request, µs | warnings"
+    ));
+    table.extend(results.iter().filter(|(load, _)| load.level == level).map(|(load, runs)| load.line(runs)));
     table
 }
 
-impl Runs {
-    fn median_of(&self, figure: impl Fn(&Value) -> f64) -> f64 {
-        systems::median(self.0.iter().map(figure))
-    }
+impl Level {
+    const ALL: [Level; 3] = [Level::Full, Level::Tenth, Level::OneClient];
 
-    fn median(&self, pointer: &str) -> f64 {
-        self.median_of(|report| number(report, pointer))
-    }
-
-    fn row(&self, (verb, in_flight, regions): Load, system: &str) -> Value {
-        let count = format!("/ops/{verb}/count");
-        json!({
-            "system": system.to_lowercase(),
-            "load": if regions == 1 { verb.to_owned() } else { format!("{verb}, {regions} regions") },
-            "in_flight": in_flight,
-            "per_second": self.median(&format!("/ops/{verb}/per_second")),
-            "p50_millis": 1e3 * self.median(&format!("/ops/{verb}/response/p50_seconds")),
-            "p99_millis": 1e3 * self.median(&format!("/ops/{verb}/response/p99_seconds")),
-            "cpu_micros": self.median("/costs/cpu_micros_per_op"),
-            "context_switches": self.median_of(|it| number(it, "/costs/total/context_switches") / number(it, &count)),
-            "written_per_user_byte": if verb == "put" { self.median("/costs/written_per_user_byte") } else { 0.0 },
-        })
-    }
-
-    /// Returns the line of the table. `ours` has Sheaf's runs of the same load.
-    fn line(&self, load: Load, at: usize, ours: &Runs) -> Vec<String> {
-        let (row, rate) = (self.row(load, SYSTEMS[at]), format!("/ops/{}/per_second", load.0));
-        let [least, _, most] = systems::spread(self.0.iter().map(|report| number(report, &rate)));
-        vec![
-            if at == 0 { name(load) } else { String::new() },
-            SYSTEMS[at].to_owned(),
-            grouped(self.median(&rate)),
-            format!("{} to {}", grouped(least), grouped(most)),
-            if at == 0 {
-                String::new()
-            } else {
-                format!("{:.1} ×", ours.median(&rate) / self.median(&rate))
-            },
-            millis(number(&row, "/p50_millis")),
-            millis(number(&row, "/p99_millis")),
-            format!("{} µs", grouped(number(&row, "/cpu_micros"))),
-            if load.0 == "put" {
-                format!("{:.1}", number(&row, "/written_per_user_byte"))
-            } else {
-                String::new()
-            },
-            systems::warnings(&self.0),
-        ]
+    fn table(self) -> &'static str {
+        match self {
+            Level::Full => "systems",
+            Level::Tenth => "tenth",
+            Level::OneClient => "lone",
+        }
     }
 }
 
-fn name((verb, in_flight, regions): Load) -> String {
-    let regions = if regions == 1 { String::new() } else { format!(", {} regions", grouped(regions.into())) };
-    format!("{verb}s, {in_flight} in flight{regions}")
+impl Load {
+    /// Returns the loads, of which the full ones come first.
+    fn all() -> impl Iterator<Item = Load> {
+        let of = |level, workload| REGIONS.map(|regions| Load { level, workload, regions });
+        Level::ALL
+            .into_iter()
+            .flat_map(move |level| (0..WORKLOADS.len()).flat_map(move |workload| of(level, workload)))
+    }
+
+    fn name(self) -> &'static str {
+        WORKLOADS[self.workload].0
+    }
+
+    fn words(self, results: &BTreeMap<Load, Runs>) -> String {
+        let pace = match self.level {
+            Level::Full => format!("--concurrency {FULL_CONCURRENCY}"),
+            Level::Tenth => {
+                let full = results[&Load { level: Level::Full, ..self }].values();
+                let least =
+                    full.map(|reports| self.figure(&reports[0], "per_second")).fold(f64::MAX, f64::min);
+                format!("--rate {:.0}", (least / 10.0).ceil())
+            }
+            Level::OneClient => "--concurrency 1".to_owned(),
+        };
+        format!("{} {pace} --regions {}", WORKLOADS[self.workload].1, self.regions)
+    }
+
+    fn figure(self, report: &Value, name: &str) -> f64 {
+        number(report, &format!("/ops/{}/{name}", WORKLOADS[self.workload].2))
+    }
+
+    fn median(self, reports: &[Value], name: &str) -> f64 {
+        systems::median(reports.iter().map(|report| self.figure(report, name)))
+    }
+
+    fn json(self, system: &str, reports: &[Value]) -> Value {
+        json!({
+            "system": system.to_lowercase(),
+            "level": self.level.table(),
+            "load": self.name(),
+            "regions": self.regions,
+            "per_second": self.median(reports, "per_second"),
+            "p50_millis": 1e3 * self.median(reports, "response/p50_seconds"),
+            "p99_millis": 1e3 * self.median(reports, "response/p99_seconds"),
+            "cpu_micros": cpu_micros(reports),
+        })
+    }
+
+    fn line(self, runs: &Runs) -> Vec<String> {
+        let main = |reports: &Vec<Value>| match self.level {
+            Level::Full => grouped(self.median(reports, "per_second")),
+            Level::Tenth | Level::OneClient => millis(self.median(reports, "response/p50_seconds")),
+        };
+        let of_each =
+            |cell: &dyn Fn(&[Value]) -> String| Vec::from_iter(runs.values().map(|it| cell(it))).join(" / ");
+        let warned = runs.iter().map(|(at, reports)| (SYSTEMS[*at], systems::warnings(reports)));
+        let warnings =
+            warned.filter(|(_, kinds)| !kinds.is_empty()).map(|(system, kinds)| format!("{system}: {kinds}"));
+        let name = match self.level {
+            Level::Tenth => format!("{} {}/s", grouped(self.median(&runs[&0], "per_second")), self.name()),
+            Level::Full | Level::OneClient => self.name().to_owned(),
+        };
+        [name, grouped(self.regions.into())]
+            .into_iter()
+            .chain((0..SYSTEMS.len()).map(|at| runs.get(&at).map(main).unwrap_or_default()))
+            .chain(
+                (1..SYSTEMS.len())
+                    .map(|at| runs.get(&at).map(|it| self.gain(&runs[&0], it)).unwrap_or_default()),
+            )
+            .chain([
+                of_each(&|reports| millis(self.median(reports, "response/p99_seconds"))),
+                of_each(&|reports| grouped(cpu_micros(reports))),
+                Vec::from_iter(warnings).join("; "),
+            ])
+            .collect()
+    }
+
+    /// Returns the factor by which Sheaf is better, with its range over the rounds.
+    fn gain(self, ours: &[Value], theirs: &[Value]) -> String {
+        let merit = |report: &Value| match self.level {
+            Level::Full => self.figure(report, "per_second"),
+            Level::Tenth | Level::OneClient => self.figure(report, "response/p50_seconds").recip(),
+        };
+        let [least, median, most] =
+            systems::spread(ours.iter().zip(theirs).map(|(ours, theirs)| merit(ours) / merit(theirs)));
+        format!("{median:.1} ({least:.1}–{most:.1})")
+    }
+}
+
+fn cpu_micros(reports: &[Value]) -> f64 {
+    systems::median(reports.iter().map(|report| number(report, "/costs/cpu_micros_per_op")))
+}
+
+fn millis(seconds: f64) -> String {
+    systems::millis(1e3 * seconds).replace(" ms", "")
 }

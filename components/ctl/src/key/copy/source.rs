@@ -123,7 +123,9 @@ impl SourceArgs {
                     .map_err(|failure| failure.hint(hint))?;
                 let addresses = [vec![leader], addresses].concat();
                 let options = Options { credentials, ..Options::default() };
-                let client = Client::connect_to_tikv(&addresses, options, key_mode).await;
+                let client = Client::connect_to_tikv(&addresses, options, key_mode)
+                    .await
+                    .map(|it| it.without_deadlines());
                 let client = client.map_err(|error| silent(error.to_string()))?;
                 Ok(Source::Regions(Keys { client, has_ttls: keys == Some(TikvKeys::RawTtl) }))
             }
