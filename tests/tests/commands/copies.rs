@@ -99,3 +99,20 @@ async fn a_copy_follows_sheaf_through_a_restart_and_shows_its_lag() -> Result<()
     let compare = async || target.sheaf(&format!("key compare {flags}"), 0).await.map(drop);
     eventually("the changes", END_TIMEOUT, compare).await
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_ttl_that_a_later_change_loses_among_transactions_is_reported() -> Result<()> {
+    let start = |keys| Cluster::start(Options { stores: 1, keys, ..Options::default() });
+    let (source, target) = try_join(start(KeyMode::Raw), start(KeyMode::Txn)).await?;
+    let flags = format!("--source {} --system sheaf", source.addresses()[0]);
+    for line in ["feed create all --yes", "key put a 1 --yes"] {
+        source.sheaf(line, 0).await?;
+    }
+    let copy = Running::start(&target, &format!("key copy {flags} --follow --yes"))?;
+    copy.prints(|line| line.starts_with("following, ")).await?;
+    source.sheaf("key put b 1 --ttl 1h --yes", 0).await?;
+    copy.prints(|line| line.starts_with("WARNING: keys with a TTL")).await?;
+    let said = target.sheaf(&format!("key compare {flags}"), 11).await?.output;
+    ensure!(said.contains("differ in 1 key") && said.contains("ttl"), "{said}");
+    Ok(())
+}

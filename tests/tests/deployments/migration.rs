@@ -83,15 +83,16 @@ async fn a_lease_that_is_renewed_outlasts_a_slow_comparison() -> Result<()> {
     )?;
     run(&format!("etcdctl put a 1 --lease {0}; etcdctl put z 1 --lease {0}", lease.trim()))?;
     assert_eq!(cluster.json(&format!("key compare {flags} --rate 64KiB"), 11).await?["differing"], 2);
-    // Transactions have no TTL, and a run that writes nothing says so too.
+    // Transactions have no TTL, and every run says so.
     for _ in 0..2 {
         ensure!(
             cluster
                 .sheaf(&format!("key copy {flags} --replace --yes"), 11)
                 .await?
                 .error
-                .contains("2 keys had a TTL")
+                .contains("keys with a TTL will not expire")
         );
     }
-    cluster.sheaf(&format!("key compare {flags}"), 0).await.map(drop)
+    assert_eq!(cluster.json(&format!("key compare {flags}"), 11).await?["differing"], 2);
+    Ok(())
 }

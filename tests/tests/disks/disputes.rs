@@ -41,7 +41,9 @@ async fn a_dispute_names_its_keys_and_sources_and_marks_backups_and_exports() ->
         Ok(())
     })
     .await?;
+    let other = Cluster::start(Options { stores: 1, ..Options::default() }).await?;
     for line in [
+        &format!("key compare --system sheaf --source {} --prefix none/", other.addresses()[0]),
         &format!("backup create {vault} --verify"),
         "key export",
         &format!("backup restore {vault} --replace --dry-run"),

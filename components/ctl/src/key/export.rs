@@ -1,4 +1,4 @@
-//! `sheaf key export`. It reads from pins, because a scan does not show when a value expires.
+//! `sheaf key export`.
 
 use std::{
     io::{self, BufWriter, Write},
@@ -6,14 +6,16 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use backup::{Reader, Stores};
-use client::{Bytes, KeyRange};
+use client::KeyRange;
 use tempfile::NamedTempFile;
 
-use super::file::{Format, RowWriter};
+use super::{
+    file::{Format, RowWriter},
+    pinned::Pinned,
+};
 use crate::{
     Code, Endpoints, Failure, Result,
-    backup::{failure::warn_of_disputes, stores::Cluster},
+    backup::stores::Cluster,
     key_format::{KeyFormat, RangeArgs},
     keyspace_args::KeyspaceArgs,
     print_line, units,
@@ -83,27 +85,16 @@ async fn export(
     format: Format,
     sink: impl Write,
 ) -> Result<(io::Result<u64>, Code)> {
-    let cluster = Cluster::connect(endpoints).await?;
-    let key_mode = cluster.settings.key_mode;
-    keyspace.require(key_mode)?;
-    let part = keyspace.part(&cluster.settings)?;
-    let range = match part {
-        Some(part) => part.stored_range(&range),
-        None => key_mode.stored_range(range),
-    };
-    let user_key = |key: Bytes| match part {
-        Some(part) => part.user_key(&key),
-        None => key_mode.named_bound(key),
-    };
-    let (reader, mut rows) = (Reader::new(&cluster, range), RowWriter::new(format, BufWriter::new(sink)));
+    let pinned = Pinned::new(Cluster::connect(endpoints).await?, keyspace)?;
+    let (reader, mut rows) = (pinned.reader(&range), RowWriter::new(format, BufWriter::new(sink)));
     let copy = async {
         let mut key_count = 0;
         let visited = reader.visit(|mut pairs| {
-            pairs.iter_mut().for_each(|pair| pair.key = user_key(pair.key.clone()));
+            pairs.iter_mut().for_each(|pair| pair.key = pinned.user_key(pair.key.clone()));
             key_count += pairs.len() as u64;
             rows.write(&pairs).map_or_else(ControlFlow::Break, ControlFlow::Continue)
         });
-        let failed = visited.await.map_err(|error| cluster.failure(error))?;
+        let failed = visited.await.map_err(|error| pinned.cluster.failure(error))?;
         Ok(failed.map_or_else(|| rows.flush().map(|()| key_count), Err))
     };
     let copied = tokio::select! {
@@ -111,10 +102,7 @@ async fn export(
         _ = tokio::signal::ctrl_c() => Err(Failure::new(Code::Interrupted, "interrupted: the export is incomplete")),
     };
     reader.close().await;
-    let written = copied?;
-    let disputed = reader.disputed_regions().await.map_err(|error| cluster.failure(error))?;
-    let is_unchecked = disputed.is_empty() && cluster.lacks_placement();
-    Ok((written, if is_unchecked { Code::Partial } else { warn_of_disputes("the export", &disputed) }))
+    Ok((copied?, pinned.judge("the export", &reader).await?))
 }
 
 fn unwritable(name: &str, error: &io::Error) -> Failure {

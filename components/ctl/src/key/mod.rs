@@ -4,6 +4,7 @@ mod copy;
 mod export;
 mod file;
 mod import;
+mod pinned;
 mod printer;
 mod single;
 mod upload;

@@ -96,6 +96,10 @@ struct Sides {
     bytes_per_second: u64,
     format: KeyFormat,
     tally: Cell<Tally>,
+    /// True once a key is copied without its TTL, because this cluster has none.
+    has_lost_ttl: Cell<bool>,
+    /// The exit code for the replicas that were read here.
+    soundness: Cell<Code>,
 }
 
 #[derive(Clone, Copy, Default)]
@@ -104,8 +108,6 @@ struct Tally {
     read_bytes: u64,
     written_count: u64,
     deleted_count: u64,
-    /// The keys whose TTL this cluster cannot keep.
-    lasting_count: u64,
 }
 
 /// A key that differs: how, and the source's pair.
@@ -161,14 +163,7 @@ pub(super) async fn copy(args: CopyArgs) -> Result<Code> {
     if let Some(code) = stopped.filter(|_| !is_whole.get()) {
         return Err(Failure::new(code, "the copy is not complete").hint(hint));
     }
-    let lasting_count = sides.tally.get().lasting_count;
-    if lasting_count > 0 {
-        print_error(&format!(
-            "WARNING: {} had a TTL, and will not expire here, because transactions have none.",
-            units::counted(lasting_count, "key")
-        ));
-    }
-    Ok(if lasting_count > 0 { Code::Attention } else { Code::Done })
+    Ok(if sides.has_lost_ttl.get() { Code::Attention } else { sides.soundness.get() })
 }
 
 pub(super) async fn compare(CompareArgs { subject, limit, reading }: CompareArgs) -> Result<Code> {
@@ -216,6 +211,7 @@ pub(super) async fn compare(CompareArgs { subject, limit, reading }: CompareArgs
             (omitted_count > 0)
                 .then(|| format!("{} more are left out: raise --limit.", units::count(omitted_count))),
         )
+        .code_if(sides.soundness.get() != Code::Done, sides.soundness.get())
         .code_if(count > 0, Code::Attention))
     };
     reading.show(answer).await
@@ -240,6 +236,8 @@ impl Subject {
             bytes_per_second: self.rate,
             format: self.key_format,
             tally: Cell::default(),
+            has_lost_ttl: Cell::default(),
+            soundness: Cell::new(Code::Done),
         })
     }
 }
@@ -272,13 +270,9 @@ impl Sides {
         let (mut shown_at, take) = (Instant::now(), &take);
         let pages =
             self.source.pages(self.range.clone(), snapshot, self.bytes_per_second).inspect_ok(|page| {
-                let is_lasting = |pair: &&StoredPair| {
-                    !self.own.has_ttls() && pair.expires.is_some_and(|end| end > page.read_at)
-                };
                 self.tally.update(|it| Tally {
                     read_count: it.read_count + page.pairs.len() as u64,
                     read_bytes: it.read_bytes + page.size_bytes(),
-                    lasting_count: it.lasting_count + page.pairs.iter().filter(is_lasting).count() as u64,
                     ..it
                 });
                 if shown_at.elapsed() >= PROGRESS_INTERVAL {
@@ -289,12 +283,14 @@ impl Sides {
                     shown_at = Instant::now();
                 }
             });
-        let reader = self.own.reader(&self.range);
+        let reader = self.own.pinned.reader(&self.range);
         let walked = pages
             .try_for_each_concurrent(PAGES_MAX, |page| Box::pin(self.compare_page(page, &reader, take)))
             .await;
         reader.close().await;
-        walked
+        walked?;
+        self.soundness.set(self.own.pinned.judge("this cluster", &reader).await?);
+        Ok(())
     }
 
     async fn compare_page(
@@ -303,19 +299,15 @@ impl Sides {
         reader: &Reader<'_, Cluster>,
         take: &impl AsyncFn(Differences, bool, WallTime) -> Result<()>,
     ) -> Result<()> {
-        let (mut wanted, mut rest) = (page.pairs.into_iter().peekable(), Some(self.own.stored(&page.range)));
+        let (mut wanted, mut rest) =
+            (page.pairs.into_iter().peekable(), Some(self.own.pinned.stored(&page.range)));
         while let Some(range) = rest.filter(|range| !range.is_empty()) {
             let (here, behind) = self.own.page(reader, range).await?;
             rest = behind.filter(|range| !range.is_empty());
             let is_due =
                 |pair: &StoredPair| rest.is_none() || here.last().is_some_and(|last| pair.key <= last.key);
             let theirs = std::iter::from_fn(|| wanted.next_if(is_due));
-            take(
-                differences(theirs, &here, self.own.has_ttls(), page.read_at),
-                here.is_empty(),
-                page.read_at,
-            )
-            .await?;
+            take(differences(theirs, &here, page.read_at), here.is_empty(), page.read_at).await?;
         }
         Ok(())
     }
@@ -328,6 +320,7 @@ impl Sides {
         now: WallTime,
     ) -> Result<()> {
         let (mut pairs, mut keys, mut tally) = (Vec::new(), Vec::new(), Tally::default());
+        let mut ttl_count = 0;
         for (key, pair) in changes {
             let Some(mut pair) = pair.and_then(|pair| pair.into_pair(now)) else {
                 keys.push(key);
@@ -341,6 +334,7 @@ impl Sides {
                 return Err(Failure::new(Code::Refused, text)
                     .hint("copy the ranges before and behind it, with --from and --to"));
             }
+            ttl_count += u64::from(pair.ttl_seconds > 0);
             pair.ttl_seconds *= u64::from(self.own.has_ttls());
             pairs.push(pair);
         }
@@ -353,6 +347,11 @@ impl Sides {
                 patiently("write the keys", async || client.run(work.clone()).await).await?;
             }
         }
+        if ttl_count > 0 && !self.own.has_ttls() && !self.has_lost_ttl.replace(true) {
+            print_error(
+                "WARNING: keys with a TTL will not expire here, because transactions have none. `sheaf key compare` names them.",
+            );
+        }
         self.tally.update(|it| Tally {
             written_count: it.written_count + tally.written_count,
             deleted_count: it.deleted_count + tally.deleted_count,
@@ -363,12 +362,7 @@ impl Sides {
 }
 
 /// A copy expires a little after its original, so a key that is about to expire here is not extra.
-fn differences(
-    theirs: impl Iterator<Item = StoredPair>,
-    own: &[StoredPair],
-    has_ttls: bool,
-    now: WallTime,
-) -> Differences {
+fn differences(theirs: impl Iterator<Item = StoredPair>, own: &[StoredPair], now: WallTime) -> Differences {
     let mut own: BTreeMap<_, _> = own.iter().map(|pair| (&pair.key, pair)).collect();
     let end_of = |pair: &StoredPair| pair.expires.map_or(u64::MAX, |end| end.0);
     let mut found = Differences::new();
@@ -376,7 +370,7 @@ fn differences(
         let how = match own.remove(&pair.key) {
             None => "missing",
             Some(here) if here.value != pair.value => "value",
-            Some(here) if has_ttls && end_of(here).abs_diff(end_of(&pair)) > EXPIRY_SLACK_MS => "ttl",
+            Some(here) if end_of(here).abs_diff(end_of(&pair)) > EXPIRY_SLACK_MS => "ttl",
             Some(_) => continue,
         };
         found.insert(pair.key.clone(), (how, Some(pair)));
