@@ -44,7 +44,6 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "check",
             "backup",
             "watch",
-            "engine_rocks",
         ],
     ),
     ("bench", &["types", "input", "chart", "client", "ctl", "check", "telemetry", "proto", "net"]),

@@ -36,26 +36,26 @@ struct Edit {
 /// The word of a switch, and the environment variable that names the fault in force.
 const SWITCH: &str = "FAULT";
 
-/// Seconds after which a test counts as hanging, which also finds the fault.
-const SECONDS_MAX: &str = "600";
+/// Seconds after which a test is ended. That finds no fault, because a starved machine could be the cause.
+const SECONDS_MAX: &str = "1800";
+
+/// The exit code of `timeout` then.
+const TIMED_OUT: i32 = 124;
 
 fn main() -> ExitCode {
     let mutations = parse(include_str!("mutations.txt"));
     let args: Vec<String> = env::args().skip(1).collect();
-    let failures = if args.iter().any(|arg| arg == "--run") {
-        let is_meant = |mutation: &&Mutation| args.len() == 1 || args.contains(&mutation.name);
-        run(&mutations.iter().filter(is_meant).collect::<Vec<_>>())
+    let is_meant = |mutation: &&Mutation| args.len() <= 1 || args.contains(&mutation.name);
+    let (count, failures) = if args.iter().any(|arg| arg == "--run") {
+        let meant: Vec<_> = mutations.iter().filter(is_meant).collect();
+        (meant.len(), run(&meant))
     } else {
-        check(&mutations)
+        (mutations.len(), check(&mutations))
     };
     for failure in &failures {
         println!("mutants: {failure}");
     }
-    println!(
-        "mutants: {} of {} in order",
-        mutations.len() - failures.len().min(mutations.len()),
-        mutations.len()
-    );
+    println!("mutants: {} of {count} in order", count.saturating_sub(failures.len()));
     if failures.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
@@ -244,7 +244,10 @@ fn try_one(folder: &Path, mutation: &Mutation, [package, target, test]: &[String
     if said.contains("0 passed; 0 failed") {
         return Err(format!("{}: there is no test {test}", mutation.name));
     }
-    // A test that hangs, or ends the process, has found the fault, too.
+    if tested.status.code() == Some(TIMED_OUT) {
+        return Err(format!("{}: {test} has not ended in {SECONDS_MAX} s", mutation.name));
+    }
+    // A test that ends its process has found the fault, too.
     if tested.status.success() {
         return Err(format!("{} is not found by {test}", mutation.name));
     }
