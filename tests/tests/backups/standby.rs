@@ -49,6 +49,8 @@ async fn check_taken_over(standby: &Cluster, place: &str) -> Result<()> {
 pub(crate) async fn fail_over() -> Result<Cluster> {
     let options = || Options { keys: KeyMode::Keyspaces, ..Options::default() };
     let (mut primary, mut standby) = tokio::try_join!(Cluster::start(options()), Cluster::start(options()))?;
+    // As on a cluster that was the primary before.
+    standby.sheaf("role grant thief operator --yes", 0).await?;
     tokio::try_join!(primary.settle(3), standby.settle(3))?;
     let (place, acknowledged) = (repository_of(&standby), AtomicU64::new(0));
     primary.sheaf("keyspace create shop --yes", 0).await?;
@@ -77,7 +79,11 @@ pub(crate) async fn fail_over() -> Result<Cluster> {
             primary.sheaf(&format!("{line} --yes"), 0).await?;
         }
         eventually("the revocation to arrive", TIMEOUT, async || {
-            ensure!(standby.sheaf("role list", 0).await?.output.contains("thief"));
+            let roles = standby.sheaf("role list", 0).await?.output;
+            ensure!(
+                roles.lines().any(|line| line.contains("thief") && !line.contains("operator")),
+                "{roles}"
+            );
             Ok(())
         })
         .await?;

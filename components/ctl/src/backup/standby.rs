@@ -4,7 +4,7 @@ use std::{cell::Cell, collections::BTreeMap, convert::Infallible, time::Duration
 
 use backup::{Error, Follower, Origin, Progress, Repository, RestoreOptions, StandbyEvent, Stores, Times};
 use tokio::time::sleep;
-use types::{AccessRole, KeyRange, OpenRestore, RestoreStage, Standby, WallTime};
+use types::{KeyRange, OpenRestore, RestoreStage, Standby, WallTime};
 
 use super::{
     keyspaces, prompt,
@@ -203,11 +203,9 @@ async fn adopt_names(
     earlier_roles: &BTreeMap<String, String>,
 ) -> Result<()> {
     keyspaces::create(cluster, keyspaces::missing(origin, &KeyRange::ALL, &cluster.settings)?).await?;
-    // A cluster that was the primary before has its old rows. Only its operators keep theirs.
+    // A cluster that was the primary before has its old rows. Stores refuse only the change that would lock this command out.
     let (mut own, in_words) = (cluster.settings.clone(), in_words(&cluster.settings.grants));
-    own.grants.retain(|name, it| {
-        it.role == Some(AccessRole::Operator) || origin.roles.get(name) == in_words.get(name)
-    });
+    own.grants.retain(|name, _| origin.roles.get(name) == in_words.get(name));
     Roles::plan(origin, earlier_roles, &own)?.install(cluster).await
 }
 
