@@ -237,8 +237,9 @@ pub fn restore_keys(
     );
     crate::block_on(async {
         let client = changing.endpoints.context()?.client().await?;
-        if has_versions != (client.key_mode() == KeyMode::Txn) {
-            let keys = if has_versions { KeyMode::Txn } else { KeyMode::Raw }.name();
+        let mode = if has_versions { KeyMode::Txn } else { KeyMode::Raw };
+        if mode != client.key_mode() {
+            let keys = mode.name();
             let text = format!(
                 "nothing was done: {source} has {keys} keys, and the cluster {}",
                 client.key_mode().name()
