@@ -18,7 +18,7 @@
 //! | journal state | `72` region:8 `6a` | the region's feeds, and the bounds of its journal on this store |
 //! | merge row | `72` region:8 `6d` | the region's part in a merge under way; every peer has the same row |
 //! | region state | `72` region:8 `73` | the store's: the region's descriptor and the state of its peer on this store |
-//! | placement row | `73` row key | placement's: the bytes of a row of `docs/internals/placement.md` |
+//! | placement row | `73` row key | placement's: the bytes of a row of `docs/internals/disk-format.md` |
 //! | archived deletion | `74` user key | as a newest version |
 //! | user pair | `75` user key | flags, expiry, user value: see [`crate::value`] |
 //! | newest version | `76` user key | see [`crate::txn`], as for the next four |

@@ -66,7 +66,7 @@ type Runs = BTreeMap<usize, Vec<Value>>;
 pub(crate) async fn measure(options: &Options) -> Result<()> {
     Level::ALL.iter().try_for_each(|level| results::check_place(&options.page, level.table()))?;
     let (installed, scratch) = (systems::installed().await?, tempfile::tempdir()?);
-    let folder = options.reports.as_deref().unwrap_or(scratch.path());
+    let folder = options.reports.as_deref().unwrap_or_else(|| scratch.path());
     fs::create_dir_all(folder)?;
     let mut results = BTreeMap::<Load, Runs>::new();
     for round in 1..=options.runs {

@@ -3,7 +3,7 @@
 use anyhow::{Result, ensure};
 use client::{
     Client, Edit, KeyError, KeyRange, Timestamp, Watch, WatchError,
-    core::txn::{Cluster as _, destroy},
+    core::txn::{Cluster as _, destroy, end_transaction},
 };
 use tests::Cluster;
 use tokio::time::timeout;
@@ -70,19 +70,26 @@ async fn puts(client: &Client, watch: &mut Watch) -> Result<Vec<String>> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_range_deletion_first_ends_the_transactions_that_depend_on_it_and_no_other() -> Result<()> {
+async fn a_range_deletion_leaves_whole_transactions_to_a_watch() -> Result<()> {
     let (_cluster, client, mut watch) = watched().await?;
     lock(&client, ["a1", "h1"], true).await?;
     lock(&client, ["h2", "a2"], true).await?;
     let undecided = lock(&client, ["a6", "h6"], false).await?;
     let bystander = lock(&client, ["a7", "z7"], false).await?;
+    let mut unfinished = Vec::new();
     for (keys, is_async, committed) in
         [(["a3", "h3"], true, "h3"), (["a4", "h4"], false, "a4"), (["h5", "a5"], false, "h5")]
     {
-        commit(&client, committed, lock(&client, keys, is_async).await?).await?;
+        let start_ts = lock(&client, keys, is_async).await?;
+        commit(&client, committed, start_ts).await?;
+        unfinished.push(start_ts);
     }
     destroy(&client, KeyRange::new(encode_key(b"h"), encode_key(b"i"))).await?;
 
+    // The lock resolver would do this once their locks have expired.
+    for start_ts in unfinished {
+        end_transaction(&client, KeyRange::ALL, start_ts).await?;
+    }
     ensure!(commit(&client, "a6", undecided).await?.first_error().is_some());
     assert_eq!(commit(&client, "a7", bystander).await?, TxnOutcome::Done);
     let keys = timeout(TIMEOUT, puts(&client, &mut watch)).await??;

@@ -166,12 +166,12 @@ fn a_get_does_not_miss_a_lock_whose_renewal_then_succeeds() {
     put_for(&mut cluster, "awake", 0);
     cluster.advance(Duration::from_millis(50));
     let first = leader(&cluster);
-    cluster.cut(first);
+    cluster.lose(|_, _, message| matches!(message, StoreMessage::Raft(_)));
     let stamp = SessionStamp { client_id: 1, sequence: 1, low_water_mark: 1, is_part: false, holder: 0 };
     let renewal = cluster.start_submit_as(RegionId::FIRST, stamp, swap("lock", "owner", "renewed"));
     cluster.advance(Duration::from_millis(100));
     assert_eq!(cluster.read(first, get("lock")), Ok(Answer::Value(Some("owner".into()))));
-    cluster.heal(first);
+    cluster.lose(|_, _, _| false);
     assert!(matches!(cluster.finish(renewal), Ok(Outcome::Swapped { is_swapped: true, .. })));
     assert_new_values_expire_on_time(&mut cluster);
 }

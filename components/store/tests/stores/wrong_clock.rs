@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use store::{Error, RequestContext};
-use types::{Answer, Command, CompareAndSwap, Outcome, Pair, Query, Reason, RegionId, StoreId};
+use store::{Error, RequestContext, StoreMessage, SupportMessage};
+use types::{Answer, Command, CompareAndSwap, Outcome, Pair, Query, Reason, RegionId, StoreId, WallTime};
 
 use crate::{
     FIRST,
@@ -98,21 +98,39 @@ fn a_store_whose_clocks_have_stood_still_takes_the_time_of_the_only_other_one() 
     check(&mut cluster, &[]);
 }
 
-/// No other store can be elected meanwhile, so the write commits.
+/// No other store can be elected meanwhile, so the write commits. An answer with a false time shows what the check prevents.
 #[test]
 fn a_write_that_has_waited_for_a_paused_leader_gets_its_whole_ttl() {
-    let mut cluster = with_lock();
-    cluster.kill(THIRD);
-    cluster.pass(WHILE);
-    for _ in 0..200 {
-        cluster.stall(FIRST, Duration::from_millis(100));
-        cluster.parts(FIRST).1.miss(Duration::from_millis(100));
+    for is_checked in [true, false] {
+        let mut cluster = with_lock();
+        cluster.kill(THIRD);
+        cluster.pass(WHILE);
+        put_for(&mut cluster, "awake", 0);
+        cluster.cut(FIRST);
+        for _ in 0..200 {
+            cluster.stall(FIRST, Duration::from_millis(100));
+            cluster.parts(FIRST).1.miss(Duration::from_millis(100));
+        }
+        cluster.heal(FIRST);
+        cluster.alter(move |message| match message {
+            StoreMessage::Support(SupportMessage::Confirmation(it)) if !is_checked => {
+                it.time = Some(WallTime(0))
+            }
+            _ => {}
+        });
+        let put = Command::Put(Pair { key: "brief".into(), value: "owner".into(), ttl_seconds: 15 });
+        let context = RequestContext { region_id: RegionId::FIRST, ..RequestContext::default() };
+        let is_written = cluster.submit(FIRST, context, put.clone()).is_ok();
+        cluster.pass(Duration::from_secs(5));
+        if !is_written {
+            assert!(is_checked, "only the wait lets the other store win an election");
+            assert_eq!(
+                cluster.submit(cluster.leader(RegionId::FIRST).expect("a store leads"), context, put),
+                Ok(Outcome::Done)
+            );
+        }
+        assert_eq!(cluster.read_replica(WRONG, get("brief")) == value("owner"), is_checked);
     }
-    let put = Command::Put(Pair { key: "brief".into(), value: "owner".into(), ttl_seconds: 15 });
-    let context = RequestContext { region_id: RegionId::FIRST, ..RequestContext::default() };
-    assert_eq!(cluster.submit(FIRST, context, put), Ok(Outcome::Done));
-    cluster.pass(Duration::from_secs(10));
-    assert_eq!(cluster.read_replica(WRONG, get("brief")), value("owner"));
 }
 
 #[test]
