@@ -33,7 +33,7 @@ async fn a_commit_that_is_repeated_after_a_deletion_gets_its_first_answer() -> R
     });
     let first = step(&client, commit.clone()).await?;
     assert!(matches!(first, TxnOutcome::Prewritten { commit_ts, .. } if !commit_ts.is_zero()), "{first:?}");
-    destroy_a(&client).await?;
+    tokio::try_join!(destroy_a(&client), destroy_a(&client))?;
     assert_eq!(step(&client, commit).await?, first);
     assert_eq!(client.get("az").await?, None);
     Ok(())

@@ -84,6 +84,15 @@ impl Gates {
         gate
     }
 
+    pub(crate) fn has(&self, region_id: RegionId, range: &KeyRange) -> bool {
+        let mut gates = self.0.lock();
+        gates.retain(|gate| gate.strong_count() > 0);
+        gates
+            .iter()
+            .filter_map(Weak::upgrade)
+            .any(|gate| gate.region_id == region_id && gate.range.overlaps(range))
+    }
+
     pub(crate) fn of(&self, region_id: RegionId, tenure: Option<Tenure>) -> ClosedGates {
         let mut gates = self.0.lock();
         gates.retain(|gate| gate.strong_count() > 0);

@@ -238,6 +238,8 @@ impl TxnCommand {
             | TxnCommand::CheckSecondaries(_)
             | TxnCommand::Resolve(_) => SizeEffect::Finishes,
             TxnCommand::Collect(_) => SizeEffect::RemovesKeys,
+            // The records of a large range would use up the reserve of a full disk.
+            TxnCommand::KeepStatuses(request) if !request.keys.is_empty() => SizeEffect::Writes,
             TxnCommand::Archive(_) | TxnCommand::KeepStatuses(_) => SizeEffect::None,
             TxnCommand::DeleteRange(_) => SizeEffect::RemovesRange,
         }

@@ -39,5 +39,7 @@ pub(super) async fn destroy(
     let range = range.intersection(&gate.key_mode.txn_range().unwrap_or_default());
     let client = state.client.get().await.map_err(|error| error.to_string())?;
     tracing::warn!(name: telemetry::THROTTLED, caller = ?caller.name(), "a client destroys a range of keys: `sheaf events --audit` names it");
-    txn::destroy(client, range).await.map_err(|error| error.to_string())
+    txn::destroy(client, range)
+        .await
+        .map_err(|error| format!("{error}. A part of the deletion may be done, or still go on: repeat it"))
 }

@@ -4,7 +4,7 @@
 //! - The rollback of keys, and a question for a status that may end a lock, get the [`guard`] of the client's core.
 //! - Stock clients resolve locks, also those of a whole region, by the status of one lock's primary. A pessimistic lock may name a
 //!   primary that its transaction has replaced, so the store lets each lock's own primary decide.
-//! - The deletion of a range first ends its locks and keeps the status of its versions, behind a [`DeletionGate`].
+//! - The deletion of a range first ends its locks and keeps the status of its versions, in [`delete_range`].
 //!
 //! The store takes these steps with Sheaf's client, whose requests need only the last one.
 
@@ -12,18 +12,17 @@ use std::{sync::Arc, time::Duration};
 
 use client::{
     Cause, TxnError,
-    core::txn::{TxnResult, end_prewritten, end_transaction, guard, needs_guard},
+    core::txn::{TxnResult, end_transaction, guard, needs_guard},
 };
-use store::{Account, DeletionGate, Error, Proposal, RequestContext, Responder, Store};
-use tokio::task::spawn_blocking;
+use store::{Account, Error, Proposal, Responder, Store};
 use types::{
-    Command, KeyRange, Outcome, Request,
+    Command, KeyRange, Outcome,
     memcomparable::next_key,
     txn::{CheckStatus, Resolve, Status, Targets, TxnCommand, TxnOutcome},
 };
 
-use super::client_kind::ClientKind;
-use crate::{service::deadline::responder, state::State};
+use super::{client_kind::ClientKind, delete_range};
+use crate::state::State;
 
 const RETRY_AFTER: Duration = Duration::from_millis(100);
 
@@ -38,8 +37,10 @@ pub(super) fn pass(
     mut proposal: Proposal,
 ) -> Option<Proposal> {
     let Some(command) = proposal.request.command.txn() else { return Some(proposal) };
-    let gate = store.close_gate(proposal.context.region_id, &proposal.request);
-    if gate.is_none() && !is_guarded(client, command) {
+    // The deletion of a restore also checks the fence, and raises the safe point.
+    let deleted =
+        command.doomed_range().filter(|range| proposal.request.owner == 0 && !range.is_empty()).cloned();
+    if deleted.is_none() && !is_guarded(client, command) {
         return Some(proposal);
     }
     if let Err(error) = store.check_peer(&proposal.context) {
@@ -54,8 +55,8 @@ pub(super) fn pass(
     };
     let (state, store) = (Arc::clone(state), store.clone());
     tokio::spawn(async move {
-        if let Some(gate) = gate {
-            return Box::pin(delete(&state, &store, gate, proposal)).await;
+        if let Some(range) = deleted {
+            return Box::pin(delete_range::run(&state, &store, range, proposal)).await;
         }
         let guarded = Box::pin(take_steps(&state, &store, &mut proposal)).await;
         drop(reservation);
@@ -109,57 +110,6 @@ async fn take_steps(state: &State, store: &Store, proposal: &mut Proposal) -> Tx
     Ok(())
 }
 
-/// Carries out the deletion of a range behind its gate.
-async fn delete(state: &State, store: &Store, gate: Arc<DeletionGate>, proposal: Proposal) {
-    let Proposal { context, request, responder } = proposal;
-    if super::empty_range::look(store, context, gate.range().clone()).await {
-        return responder.reply(Ok(TxnOutcome::Done.into()));
-    }
-    if let Err(error) = settle(state, store, &gate, context).await {
-        return responder.reply(Err(error));
-    }
-    let responder = Responder::new(move |result| {
-        drop(gate);
-        responder.reply(result);
-    });
-    store.submit(vec![Proposal { context, request, responder }]);
-}
-
-/// Ends the locks in the range of a gate, and keeps the status of its versions.
-async fn settle(
-    state: &State,
-    store: &Store,
-    gate: &Arc<DeletionGate>,
-    context: RequestContext,
-) -> store::Result<()> {
-    prepare(store, context, gate.barrier()).await?;
-    let ended = async { end_prewritten(state.client.get().await?, gate.range().clone()).await };
-    ended.await.map_err(refusal_of)?;
-    let mut rest = Some(gate.range().clone());
-    while let Some(part) = rest {
-        let (looking, gate) = (store.clone(), Arc::clone(gate));
-        let (request, behind) =
-            spawn_blocking(move || looking.find_statuses(&gate, &part)).await.or(Err(Error::Stopping))??;
-        if let Some(request) = request {
-            prepare(store, context, request).await?;
-        }
-        rest = behind;
-    }
-    gate.on_settled();
-    Ok(())
-}
-
-/// Carries out a write that precedes a deletion.
-async fn prepare(store: &Store, context: RequestContext, request: Request) -> store::Result<()> {
-    let (responder, receiver) = responder();
-    store.submit(vec![Proposal { context, request, responder }]);
-    match receiver.await.or(Err(Error::Stopping))?.0 {
-        // The deletion itself has not run.
-        Err(Error::Undetermined(_)) => Err(busy("the region's leader has changed")),
-        answer => answer.map(drop),
-    }
-}
-
 /// Tells a client that has met a pessimistic lock only that the primary has no lock. The guard may have rolled back a primary
 /// that the transaction has replaced, and a client that caches "rolled back" would undo keys of a transaction that commits.
 fn hide_rollback(proposal: Proposal) -> Proposal {
@@ -180,7 +130,7 @@ fn hide_rollback(proposal: Proposal) -> Proposal {
 }
 
 /// Returns the answer to a request whose guard has failed. The request itself has not run.
-fn refusal_of(error: TxnError) -> Error {
+pub(super) fn refusal_of(error: TxnError) -> Error {
     match error {
         TxnError::Conflict(refusal) | TxnError::Refused(refusal) => Error::Invalid(refusal.to_string()),
         TxnError::Request(client::Error::Failed(Cause::Refused(text))) => Error::Invalid(text),
@@ -191,6 +141,6 @@ fn refusal_of(error: TxnError) -> Error {
     }
 }
 
-fn busy(reason: &'static str) -> Error {
+pub(super) fn busy(reason: &'static str) -> Error {
     Error::Busy { reason, retry_after: RETRY_AFTER }
 }

@@ -3,6 +3,7 @@
 pub(super) mod batch;
 pub(super) mod calls;
 pub(super) mod client_kind;
+mod delete_range;
 mod destroy;
 mod empty_range;
 mod feedback;

@@ -64,6 +64,12 @@ impl Store {
         Some(self.inner.txns.gates.close(region_id, tenure, part, self.inner.txns.gc_safe_point()))
     }
 
+    /// Returns whether the deletion of some of these keys is under way.
+    #[must_use]
+    pub fn has_gate(&self, region_id: RegionId, range: &KeyRange) -> bool {
+        self.inner.txns.gates.has(region_id, range)
+    }
+
     /// Looks at the first versions in a part of a gate's range. Returns the write that keeps their statuses, if they need one, and the
     /// rest of the part. Blocks.
     pub fn find_statuses(
