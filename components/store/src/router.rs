@@ -125,8 +125,17 @@ impl Router {
         }
     }
 
-    /// Hands writes to their raft workers. It runs none on this thread, so an actor may call it.
-    pub(crate) fn propose(&self, writes: Vec<Admitted>) {
+    /// Takes the loads out of some writes, and hands them to the snapshot worker.
+    pub(crate) fn send_loads(&self, writes: &mut Vec<Admitted>) {
+        if writes.iter().any(|it| it.proposal.context.is_load) {
+            let loads = writes.extract_if(.., |it| it.proposal.context.is_load);
+            self.snapshot.send_all(loads.map(|it| SnapshotMail::Load(Box::new(it))));
+        }
+    }
+
+    /// Hands writes to their workers. It runs none on this thread, so an actor may call it.
+    pub(crate) fn propose(&self, mut writes: Vec<Admitted>) {
+        self.send_loads(&mut writes);
         if !writes.is_empty() {
             let groups = Router::by_worker(self.raft.len(), writes, |write| write.proposal.context.region_id);
             groups.into_iter().for_each(|(at, group)| self.raft[at].send(RaftMail::Propose(group)));

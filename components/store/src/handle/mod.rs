@@ -82,14 +82,11 @@ impl Store {
         let mut admitted = Vec::with_capacity(proposals.len());
         admitted
             .extend(proposals.into_iter().filter_map(|proposal| proposal.admit(arrived, &self.inner.ledger)));
-        if admitted.iter().any(|it| it.proposal.context.is_load) {
-            let loads = admitted.extract_if(.., |it| it.proposal.context.is_load);
-            router.snapshot.send_all(loads.map(|it| SnapshotMail::Load(Box::new(it))));
-        }
         if admitted.iter().any(|it| self.needs_time_check(&it.proposal)) {
             let writes = admitted.extract_if(.., |it| self.needs_time_check(&it.proposal)).collect();
             router.liveness.send_or_run(1, LivenessMail::TtlWrites(writes));
         }
+        router.send_loads(&mut admitted);
         for (at, group) in
             Router::by_worker(router.raft.len(), admitted, |admitted| admitted.proposal.context.region_id)
         {

@@ -112,11 +112,12 @@ fn a_write_that_has_waited_for_a_paused_leader_gets_its_whole_ttl() {
             cluster.parts(FIRST).1.miss(Duration::from_millis(100));
         }
         cluster.heal(FIRST);
-        cluster.alter(move |message| match message {
-            StoreMessage::Support(SupportMessage::Confirmation(it)) if !is_checked => {
-                it.time = Some(WallTime(0))
+        cluster.alter(move |message| {
+            if let (StoreMessage::Support(SupportMessage::Confirmation(answer)), false) =
+                (message, is_checked)
+            {
+                answer.time = Some(WallTime(0));
             }
-            _ => {}
         });
         let put = Command::Put(Pair { key: "brief".into(), value: "owner".into(), ttl_seconds: 15 });
         let context = RequestContext { region_id: RegionId::FIRST, ..RequestContext::default() };

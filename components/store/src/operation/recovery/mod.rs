@@ -62,10 +62,11 @@ impl Store {
     }
 }
 
-/// Returns whether a removed peer may have the last copy of its keys: a recovery can force it, and the `newer` descriptor names only lost stores.
+/// Returns whether a removed peer may have the last copy of its keys: a recovery can force it, and all voters of the `newer` descriptor are lost.
 pub(super) fn may_be_last(own: Option<&Region>, newer: &Region, lost_stores: &LostStores) -> bool {
     let is_lost = |peer: &types::PeerIdentity| lost_stores.is_lost(peer.store_id);
-    own.is_some_and(|own| own.peers.iter().any(is_lost)) && newer.peers.iter().all(is_lost)
+    own.is_some_and(|own| own.peers.iter().any(is_lost))
+        && newer.peers.iter().all(|peer| is_lost(peer) || peer.role == types::PeerRole::Learner)
 }
 
 /// Begins an election without the lost stores. Every refusal is temporary or shows in the next survey, so it is only logged.
