@@ -281,8 +281,7 @@ impl<O: Objects, C: Stores + Target> Follower<'_, O, C> {
                 self.unless_replaced(Box::pin(self.write(fold)).await).await?;
             }
             if rest.start_key.is_empty() {
-                let reached_at = self.cluster.timestamp().await?.time();
-                return self.note(Standby { at: upto, upto, reached_at, ..standby }).await.map(|()| true);
+                return self.note(Standby { at: upto, upto, ..standby }).await.map(|()| true);
             }
         }
     }

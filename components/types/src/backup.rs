@@ -112,7 +112,7 @@ pub struct Standby {
     pub at: Timestamp,
     /// They have none from this one on.
     pub upto: Timestamp,
-    /// The time of this cluster at which `at` was reached.
+    /// The time at which placement noted `at`. It ignores what a command names.
     pub reached_at: WallTime,
 }
 

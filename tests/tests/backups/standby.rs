@@ -30,6 +30,15 @@ async fn keep(standby: &Cluster, place: &str, flags: &str) -> Result<Child> {
     spawn(&format!("backup restore {place} --follow --yes {flags}"), &cluster_variable(standby))
 }
 
+async fn await_revocation(standby: &Cluster) -> Result<()> {
+    eventually("the revocation to arrive", TIMEOUT, async || {
+        let roles = standby.sheaf("role list", 0).await?.output;
+        ensure!(roles.lines().any(|line| line.contains("thief") && !line.contains("operator")), "{roles}");
+        Ok(())
+    })
+    .await
+}
+
 async fn check_taken_over(standby: &Cluster, place: &str) -> Result<()> {
     for (line, words) in [
         ("keyspace list", "late"),
@@ -78,15 +87,7 @@ pub(crate) async fn fail_over() -> Result<Cluster> {
         ] {
             primary.sheaf(&format!("{line} --yes"), 0).await?;
         }
-        eventually("the revocation to arrive", TIMEOUT, async || {
-            let roles = standby.sheaf("role list", 0).await?.output;
-            ensure!(
-                roles.lines().any(|line| line.contains("thief") && !line.contains("operator")),
-                "{roles}"
-            );
-            Ok(())
-        })
-        .await?;
+        await_revocation(&standby).await?;
         standby.sheaf("keyspace create own --yes", 5).await?;
         raw.delete("gone").await?;
         raw.delete_range(KeyRange::with_prefix(b"gone/")).await?;

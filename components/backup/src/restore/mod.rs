@@ -364,11 +364,19 @@ async fn take_over(
     // The answer may be lost, and the record written.
     if recorded.is_err()
         && let Ok(present) = cluster.restores().await
-        && present.open.as_ref() == Some(open)
+        && present.open.as_ref().map(undated) == Some(undated(open))
     {
         return Ok(present);
     }
     unless_changed(cluster, seen, recorded).await
+}
+
+/// Returns a record without the time that placement adds.
+fn undated(open: &OpenRestore) -> OpenRestore {
+    OpenRestore {
+        standby: open.standby.map(|it| Standby { reached_at: types::WallTime(0), ..it }),
+        ..open.clone()
+    }
 }
 
 /// Names another command as the cause of a failure, if it has changed the record.
@@ -410,7 +418,7 @@ fn record_of(manifest: &Manifest, options: &RestoreOptions, owner: u64) -> OpenR
             feed_id: 0,
             at,
             upto: at,
-            reached_at: Timestamp(owner).time(),
+            ..Standby::default()
         }),
     }
 }

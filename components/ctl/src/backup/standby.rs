@@ -171,7 +171,8 @@ pub(super) async fn promote(PromoteArgs { place, before_gap, changing }: Promote
     Box::pin(adopt_names(&present, &origin, &earlier_roles)).await?;
     Box::pin(adopt_settings(&present, &origin)).await?;
     Box::pin(follower.promote()).await.map_err(failed)?;
-    let lag = units::about(crate::Moment(at.0).age());
+    let lag =
+        units::about(present.settings.standby().unwrap_or(standby).lag(WallTime(crate::Moment::now().0)));
     print_line(&format!("The cluster serves clients. It has all changes before {}, {lag} ago.", exact(at)));
     Ok(Code::Done)
 }

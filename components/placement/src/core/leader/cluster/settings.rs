@@ -87,7 +87,7 @@ pub(crate) fn changed(
     new.grants.extend(request.grant.as_deref().cloned());
     request.quota.iter().for_each(|quota| quota.clone().change_in(&mut new.quotas));
     set(&mut new.last_backup, request.last_backup.as_deref().cloned().map(Some));
-    record_restore(&mut new, &request)?;
+    record_restore(&mut new, &request, now)?;
     request.new_keyspace.map_or(Ok(()), |keyspace| new.add_keyspace(keyspace)).map_err(Error::Invalid)?;
     if let Some(change) = request.feeds {
         // Stores learn from this refusal that a cursor is void.
@@ -140,9 +140,17 @@ pub(crate) fn changed(
 }
 
 /// Notes the beginning of a restore, a new owner, or the end.
-fn record_restore(settings: &mut ClusterSettings, request: &ChangeSettings) -> Result<(), Error> {
+fn record_restore(
+    settings: &mut ClusterSettings,
+    request: &ChangeSettings,
+    now: types::WallTime,
+) -> Result<(), Error> {
     let refused = |text: &str| Err(Error::Invalid(text.to_owned()));
-    let (mut restores, begun) = (settings.restores(), request.begun_restore.as_deref().cloned());
+    let (mut restores, mut begun) = (settings.restores(), request.begun_restore.as_deref().cloned());
+    if let Some(standby) = begun.as_mut().and_then(|open| open.standby.as_mut()) {
+        standby.reached_at =
+            settings.standby().filter(|old| old.at == standby.at).map_or(now, |old| old.reached_at);
+    }
     let has_stage = begun.as_ref().is_some_and(|open| open.stage != types::RestoreStage::Writing);
     let has_standby = begun.as_ref().is_some_and(|open| open.standby.is_some());
     let lacks = |feature| !settings.cluster_version.has(feature);
