@@ -59,6 +59,17 @@ pub(crate) fn run(Verb::Restore { file, changing }: Verb) -> Result<Code> {
     let clock = SystemClock::new();
     let first_versions = name_locks(&*snapshot).and_then(|()| read_versions(&*snapshot, &[]));
     let has_versions = !first_versions.map_err(|error| unreadable(Code::Failed, &*error))?.is_empty();
+    if has_versions
+        && !read_page(&*snapshot, &[], clock.wall())
+            .map_err(|error| unreadable(Code::Failed, &*error))?
+            .is_empty()
+    {
+        let text = format!(
+            "nothing was done: {} has both kinds of keys, so it is from a cluster with keyspaces",
+            file.display()
+        );
+        return Err(Failure::new(Code::Refused, text).hint("restore a backup"));
+    }
     ctl::restore_keys(&changing, &file.display().to_string(), has_versions, |start_key| {
         let page = if has_versions {
             read_versions(&*snapshot, start_key)

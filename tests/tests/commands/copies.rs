@@ -116,3 +116,24 @@ async fn a_ttl_that_a_later_change_loses_among_transactions_is_reported() -> Res
     ensure!(said.contains("differ in 1 key") && said.contains("ttl"), "{said}");
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_followed_change_keeps_its_ttl_although_the_clocks_differ() -> Result<()> {
+    let options = || Options { stores: 1, ..Options::default() };
+    let (mut machines, target) =
+        (tests::FaultyMachines::start(options()).await?, Cluster::start(options()).await?);
+    machines.restart_ahead(0, 3_600)?;
+    let source = &machines.cluster;
+    source.ready(0).await?;
+    for line in ["feed create all --yes", "key put a 1 --yes"] {
+        source.sheaf(line, 0).await?;
+    }
+    let flags = format!("--source {} --system sheaf", source.addresses()[0]);
+    let copy = Running::start(&target, &format!("key copy {flags} --follow --yes"))?;
+    copy.prints(|line| line.starts_with("following, ")).await?;
+    source.sheaf("key put b 1 --ttl 30m --yes", 0).await?;
+    eventually("the change", END_TIMEOUT, async || {
+        target.sheaf(&format!("key compare {flags}"), 0).await.map(drop)
+    })
+    .await
+}

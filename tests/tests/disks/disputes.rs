@@ -51,6 +51,11 @@ async fn a_dispute_names_its_keys_and_sources_and_marks_backups_and_exports() ->
         let said = cluster.sheaf(line, 11).await?.error;
         ensure!(said.contains("1 disputed region (2)"), "{line}: {said}");
     }
+    let said = other
+        .sheaf(&format!("key copy --system sheaf --source {} --yes", cluster.addresses()[0]), 11)
+        .await?
+        .error;
+    ensure!(said.contains("the source may have wrong values"), "{said}");
     let verified = Verb::run(&["backup", "verify", &vault]).await?;
     ensure!(verified.code == Some(11) && verified.output.contains("disputed"), "{verified:?}");
 

@@ -48,7 +48,7 @@ async fn a_file_from_the_trash_restores_the_keys_that_a_cluster_lacks() -> Resul
     let restore = format!("trash restore {} --yes", file.display());
     let other =
         Cluster::start(Options { stores: 1, keys: client::KeyMode::Keyspaces, ..Options::default() }).await?;
-    ensure!(other.sheaf(&restore, 5).await?.error.contains("has raw keys, and the cluster keyspaces"));
+    ensure!(other.sheaf(&restore, 5).await?.error.contains("into keyspaces"));
     assert_eq!(new.sheaf(&restore, 0).await?.output.trim(), "Restored 1,000 keys, and skipped 1");
     assert_eq!(client.get("user/0007").await?.as_deref(), Some(b"newer".as_slice()));
     assert_eq!(client.ttl("brief").await?, Ttl::Absent);

@@ -237,6 +237,13 @@ pub fn restore_keys(
     );
     crate::block_on(async {
         let client = changing.endpoints.context()?.client().await?;
+        if client.key_mode() == KeyMode::Keyspaces {
+            return Err(Failure::new(
+                Code::Refused,
+                "nothing was done: keys from the trash cannot be restored into keyspaces",
+            )
+            .hint("restore a backup"));
+        }
         let mode = if has_versions { KeyMode::Txn } else { KeyMode::Raw };
         if mode != client.key_mode() {
             let keys = mode.name();

@@ -109,6 +109,13 @@ async fn follow_sheaf(sides: &Sides, keys: &Keys, lag: &Lag<'_>) -> Result<()> {
                 }
             }
         }
+        // The expiry of a change goes by the source's clock.
+        let expiring =
+            changes.values_mut().filter_map(|change| change.take_if(|pair| pair.expires.is_some()));
+        let expiring = Vec::from_iter(expiring.map(|pair| (pair.key, pair.value)));
+        changes.extend(
+            keys.with_expiries(expiring).await?.into_iter().map(|pair| (pair.key.clone(), Some(pair))),
+        );
         sides.write(&sides.own.client, changes, WallTime(Moment::now().0)).await?;
         lag.reached.set(reached);
     }

@@ -98,7 +98,7 @@ struct Sides {
     tally: Cell<Tally>,
     /// True once a key is copied without its TTL, because this cluster has none.
     has_lost_ttl: Cell<bool>,
-    /// The exit code for the replicas that were read here.
+    /// The exit code for the replicas that were read.
     soundness: Cell<Code>,
 }
 
@@ -289,7 +289,9 @@ impl Sides {
             .await;
         reader.close().await;
         walked?;
-        self.soundness.set(self.own.pinned.judge("this cluster", &reader).await?);
+        let (here, there) =
+            (self.own.pinned.judge("this cluster", &reader).await?, Box::pin(self.source.judge()).await?);
+        self.soundness.set(if there == Code::Done { here } else { there });
         Ok(())
     }
 

@@ -6,6 +6,7 @@ use std::{
     time::Instant,
 };
 
+use backup::Stores;
 use client::{
     Bytes, Client, Credentials, KeyMode, KeyRange, Options, Timestamp, Ttl, TxnOptions,
     core::{RetryPolicy, txn::Cluster as _},
@@ -15,7 +16,11 @@ use tokio::time::sleep;
 use types::{Pacer, StoredPair, WallTime};
 
 use crate::{
-    Code, Context, Failure, Moment, Result, etcd::Etcd, keyspace_args::KeyspaceArgs, parse_addresses,
+    Code, Context, Failure, Moment, Result,
+    backup::{failure::warn_of_disputes, stores::Cluster},
+    etcd::Etcd,
+    keyspace_args::KeyspaceArgs,
+    parse_addresses,
     request::patiently,
 };
 
@@ -67,6 +72,8 @@ pub(super) struct Keys {
     pub(super) client: Client,
     /// TiKV without TTLs does not survive a question for one.
     has_ttls: bool,
+    /// The way to the stores, unless they are TiKV's.
+    sheaf: Option<Context>,
 }
 
 /// The moment at which a source is read.
@@ -113,7 +120,11 @@ impl SourceArgs {
                 if client.key_mode() == KeyMode::Keyspaces {
                     client = Box::pin(keyspace.enter(&context, client)).await?;
                 }
-                Ok(Source::Regions(Keys { has_ttls: !client.is_transactional(), client }))
+                Ok(Source::Regions(Keys {
+                    has_ttls: !client.is_transactional(),
+                    client,
+                    sheaf: Some(context),
+                }))
             }
             (System::Tikv, keys) => {
                 let key_mode = if keys == Some(TikvKeys::Txn) { KeyMode::Txn } else { KeyMode::Raw };
@@ -127,7 +138,7 @@ impl SourceArgs {
                     .await
                     .map(|it| it.without_deadlines());
                 let client = client.map_err(|error| silent(error.to_string()))?;
-                Ok(Source::Regions(Keys { client, has_ttls: keys == Some(TikvKeys::RawTtl) }))
+                Ok(Source::Regions(Keys { client, has_ttls: keys == Some(TikvKeys::RawTtl), sheaf: None }))
             }
         }
     }
@@ -142,6 +153,15 @@ impl Source {
                 Ok(Snapshot::Revision { number: answer.header.unwrap_or_default().revision, has_ttls })
             }
         }
+    }
+
+    /// Warns if the source may have answered from a wrong replica, and returns the exit code.
+    pub(super) async fn judge(&self) -> Result<Code> {
+        let Source::Regions(Keys { sheaf: Some(context), .. }) = self else { return Ok(Code::Done) };
+        let cluster = Cluster::behind(context.clone()).await?;
+        let flawed = cluster.flawed_regions(&KeyRange::ALL).await.map_err(|error| cluster.failure(error))?;
+        let disputed = flawed.iter().filter(|route| route.replicas(|_| true).is_disputed);
+        Ok(warn_of_disputes("the source", &Vec::from_iter(disputed.map(|route| route.region.id.0))))
     }
 
     /// Returns pages that cover a range, in order. It waits before a read, so that no page ages. A rate of zero is no limit.
@@ -231,9 +251,14 @@ impl Keys {
         };
         let found = patiently("read the keys", scan).await?;
         let last = found.last().filter(|_| found.len() == limit as usize).map(|(key, _)| key.clone());
+        Ok(Page::of(range, last, self.with_expiries(found).await?))
+    }
+
+    /// Adds the times at which pairs expire, by this machine's clock, which may differ from the source's. It leaves out keys that are gone.
+    pub(super) async fn with_expiries(&self, found: Vec<(Bytes, Bytes)>) -> Result<Vec<StoredPair>> {
         let mut ttls = vec![Ttl::Never; found.len()];
         if self.has_ttls {
-            let read = async || try_join_all(found.iter().map(|(key, _)| client.ttl(key.clone()))).await;
+            let read = async || try_join_all(found.iter().map(|(key, _)| self.client.ttl(key.clone()))).await;
             ttls = patiently("read the TTLs", read).await?;
         }
         let pair = |((key, value), ttl)| match ttl {
@@ -241,7 +266,7 @@ impl Keys {
             Ttl::Never => Some(StoredPair { key, value, expires: None }),
             Ttl::Left(left) => Some(StoredPair { key, value, expires: Some(in_seconds(left.as_secs())) }),
         };
-        Ok(Page::of(range, last, found.into_iter().zip(ttls).filter_map(pair).collect()))
+        Ok(found.into_iter().zip(ttls).filter_map(pair).collect())
     }
 }
 
