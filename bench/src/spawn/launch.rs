@@ -147,9 +147,9 @@ fn tikv(spawn: &Spawn, [address, status, placement]: [&String; 3], dir: &Path) -
 
 fn pd(program: &str, store_count: usize, addresses: &[String], dir: &Path) -> Result<Launch> {
     let address = &addresses[0];
-    // By default PD leaves stores alone whose numbers of leaders differ by ten.
+    // By default PD leaves stores alone whose numbers of leaders differ by ten. PD 8 reads no dotted keys.
     let keys = format!(
-        "replication.max-replicas = {}\nschedule.tolerant-size-ratio = 1.0\n",
+        "[replication]\nmax-replicas = {}\n[schedule]\ntolerant-size-ratio = 1.0\n",
         voter_count(store_count)
     );
     let config = write(dir, "pd.toml", &keys)?;
