@@ -28,3 +28,12 @@ async fn tikv_is_split_before_and_during_a_run() -> Result<()> {
     );
     check_verified(&report)
 }
+
+/// Transactions meet the locks of others, and resolve them.
+#[tokio::test]
+async fn tikv_keeps_the_sums_of_a_bank_over_many_regions() -> Result<()> {
+    let line = "run --txn --workload bank --keys 100 --concurrency 32 --duration 5s --regions 12 --verify --system tikv --spawn 3";
+    let report = Bench::run(line, 0).await?;
+    assert!(report["ops"]["transfer"]["count"].as_u64() > Some(0), "{:#}", report["ops"]);
+    Ok(())
+}

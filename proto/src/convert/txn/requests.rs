@@ -143,13 +143,18 @@ pub fn txn_request(command: TxnCommand, context: Option<wire::Context>) -> Optio
             Cmd::CheckSecondaryLocks(wire::CheckSecondaryLocksRequest { context, ..request.into() })
         }
         TxnCommand::Resolve(Resolve { targets, fates }) => {
-            let (keys, txn_infos) = (targets.into_wire(), fates.into_wire());
+            // TiKV ends its process if a request has keys and no start version.
+            let (one, txn_infos) = match fates[..] {
+                [one] if !one.start_ts.is_zero() => ([one.start_ts.0, one.commit_ts.0], Vec::new()),
+                _ => ([0, 0], fates.into_wire()),
+            };
+            let (keys, [start_version, commit_version]) = (targets.into_wire(), one);
             Cmd::ResolveLock(wire::ResolveLockRequest {
                 context,
                 keys,
                 txn_infos,
-                start_version: 0,
-                commit_version: 0,
+                start_version,
+                commit_version,
             })
         }
         TxnCommand::DeleteRange(KeyRange { start_key, end_key }) => {
