@@ -392,14 +392,14 @@ mod tests {
     }
 
     #[test]
-    fn a_range_deletion_finishes_an_asynchronous_commit_that_may_have_had_a_key_there() {
+    fn a_restore_ends_an_undecided_asynchronous_commit_with_a_key_in_its_range() {
         let lock = Lock { key: "z".into(), primary: "a".into(), is_async: true, ..Lock::default() };
         let locked = |key: &'static str| Status::Locked {
             lock: Lock { secondaries: vec![key.into(), "z".into()], ..lock.clone() },
             is_passable: false,
         };
         let part = KeyRange::with_prefix(b"m");
-        for (status, count) in [(locked("m"), 1), (locked("n"), 0), (Status::Committed(Timestamp(12)), 1)] {
+        for (status, count) in [(locked("m"), 1), (locked("n"), 0), (Status::Committed(Timestamp(12)), 0)] {
             let dependent = if_dependent(&status, vec![lock.clone()], &part).now_or_never();
             assert_eq!(dependent.map(|locks| locks.map(|it| it.len())), Some(Ok(count)), "{status:?}");
         }
