@@ -90,7 +90,8 @@ fn series_of(word: &str) -> (String, &'static str) {
 #[tokio::test]
 async fn every_trouble_of_a_store_fires_the_documented_alert_and_no_other() -> Result<()> {
     let mut cases = Vec::new();
-    for section in include_str!("../../../docs/reference/health.md").split("\n## ") {
+    let page = include_str!("../../../docs/reference/health.md");
+    for section in page.split("\n## ").filter(|section| section.starts_with("A store ")) {
         let kind = if section.starts_with("A store refuses") { " error" } else { "" };
         for row in section.lines().filter(|line| line.starts_with("| `")) {
             let word = row.split('`').nth(1).context("a word")?.to_owned() + kind;
@@ -115,7 +116,6 @@ async fn every_trouble_of_a_store_fires_the_documented_alert_and_no_other() -> R
     let cases = json!({ "rule_files": ["alerts.yml"], "tests": cases }).to_string();
     promtool("test rules cases.yml", &[("alerts.yml", &alerts), ("cases.yml", &cases)])?;
 
-    let page = include_str!("../../../docs/reference/health.md");
     for name in page.split('`').filter(|word| word.starts_with("Sheaf")) {
         assert!(alerts.contains(&format!("- alert: {name}\n")), "{name} is no alert");
     }
