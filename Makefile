@@ -88,12 +88,14 @@ quick-processes:
 scale:                        ## placement with 100 simulated stores: 200,000 regions, and a terabyte on each
 	SCALE=1 cargo test --quiet --release -p placement --lib scale:: -- --nocapture
 
+# The workspace joins the features of its crates, so the simulator is also checked alone, with a client without gRPC.
 lint:                         ## format, clippy and documentation
 	cargo fmt --all --check
 	cargo fmt --manifest-path tests/raft_mixed/Cargo.toml --check
 	cargo fmt --manifest-path components/raft/fuzz/Cargo.toml --check
 	cargo clippy --quiet $(ALL) --all-targets -- -D warnings
 	cargo clippy --quiet $(MIXED) --all-targets -- -D warnings
+	cargo check --quiet -p sim
 	RUSTDOCFLAGS="-D warnings" cargo doc --quiet --no-deps $(ALL)
 
 lint-scripts: needs-lint-scripts ## every shell script, the workflows, and the manual's examples

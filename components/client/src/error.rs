@@ -61,7 +61,6 @@ impl Cause {
     const CONFLICT: &str = "; a retry may succeed";
 
     /// Returns the refusal of a request that met another transaction.
-    #[cfg(feature = "grpc")]
     pub(crate) fn conflict(error: &crate::KeyError) -> Cause {
         Cause::Refused(format!("{error}{}", Cause::CONFLICT))
     }
