@@ -3,7 +3,7 @@
 use std::fs;
 
 use anyhow::{Context, Result, ensure};
-use futures::future::join_all;
+use futures::future::try_join_all;
 use proto::{
     kvrpcpb::{KeyRange, RawBatchScanRequest},
     tikvpb::tikv_client::TikvClient,
@@ -129,10 +129,13 @@ async fn a_store_stays_within_its_container_while_it_catches_up_fills_its_cache_
         }
         (0..3).try_for_each(|at| cluster.spawn(at))?;
         cluster.whole(3).await?;
+        // Together the answers exceed `memory_limit`, so some scans are told "busy" for as long as the others take.
         let scan = async |part| {
-            client.scan(client::KeyRange::with_prefix(format!("key-{part:02}").as_bytes()), 10_000).await
+            let range = client::KeyRange::with_prefix(format!("key-{part:02}").as_bytes());
+            let once = async || Ok(client.scan(range.clone(), 10_000).await.map(drop)?);
+            tests::eventually("a scan", std::time::Duration::from_secs(300), once).await
         };
-        join_all((0..16).map(scan)).await.into_iter().try_for_each(|pairs| pairs.map(drop))?;
+        try_join_all((0..16).map(scan)).await?;
         let region = client.find_region("a").await?;
         let request = RawBatchScanRequest {
             context: Some(tests::region_context(&region)),
