@@ -1,15 +1,16 @@
 //! A store sizes itself by the limits of its process, and works with several threads of each kind.
 
-use std::fs;
+use std::{fs, time::Duration};
 
 use anyhow::{Context, Result, ensure};
+use client::{Cause, core::RegionError};
 use futures::future::try_join_all;
 use proto::{
     kvrpcpb::{KeyRange, RawBatchScanRequest},
     tikvpb::tikv_client::TikvClient,
 };
 use tests::{Cluster, Container, Load, Options};
-use tokio::process::Command;
+use tokio::{process::Command, time::timeout};
 
 #[tokio::test]
 async fn the_check_prints_the_values_that_follow_from_the_limits() -> Result<()> {
@@ -132,10 +133,14 @@ async fn a_store_stays_within_its_container_while_it_catches_up_fills_its_cache_
         // Together the answers exceed `memory_limit`, so some scans are told "busy" for as long as the others take.
         let scan = async |part| {
             let range = client::KeyRange::with_prefix(format!("key-{part:02}").as_bytes());
-            let once = async || Ok(client.scan(range.clone(), 10_000).await.map(drop)?);
-            tests::eventually("a scan", std::time::Duration::from_secs(300), once).await
+            loop {
+                match client.scan(range.clone(), 10_000).await {
+                    Err(error) if matches!(error.cause(), Cause::Region(RegionError::Busy { .. })) => {}
+                    answer => return answer.map(drop),
+                }
+            }
         };
-        try_join_all((0..16).map(scan)).await?;
+        timeout(Duration::from_secs(300), try_join_all((0..16).map(scan))).await??;
         let region = client.find_region("a").await?;
         let request = RawBatchScanRequest {
             context: Some(tests::region_context(&region)),
