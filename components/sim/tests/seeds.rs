@@ -77,3 +77,10 @@ fn a_seed_replays_byte_for_byte() {
         assert_eq!((one.digest, one.totals, one.failure), (other.digest, other.totals, other.failure));
     }
 }
+
+/// Each region of a merge is in quarantine on the store that leads the other, and the third store's links are stuck.
+#[test]
+fn a_merge_that_cannot_go_on_causes_no_heartbeats() {
+    let end = run_seed(1_799_492_216_058, Goal { has_sparse_checks: true, ..Goal::default() }, false);
+    assert_eq!(end.failure, None);
+}

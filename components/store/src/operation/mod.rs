@@ -136,7 +136,7 @@ impl Operations {
 
     /// Returns whether the leader has to know which followers answer. A split does not, and may wait for as long as a fault lasts.
     pub(crate) fn needs_answers(&self) -> bool {
-        self.state().change().is_some() || self.state().merge.has_work()
+        self.state().change().is_some() || self.state().merge.needs_answers()
     }
 
     /// Returns whether writes wait because the region may end: behind the entry that freezes it they have no effect.

@@ -47,6 +47,12 @@ impl Merging {
         self.drive.is_some() || self.waiting.is_some()
     }
 
+    /// Returns whether the next step depends on which followers answer. A held target and a sealed source only wait for the other
+    /// region, and may do so for as long as a fault lasts.
+    pub(crate) fn needs_answers(&self) -> bool {
+        self.waiting.is_some() || self.part().is_some_and(|part| part.is_frozen() && !part.is_sealed())
+    }
+
     pub(crate) fn deadline(&self) -> Instant {
         self.drive.as_ref().map_or(Instant::MAX, |drive| drive.look_at)
     }
