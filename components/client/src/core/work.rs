@@ -204,6 +204,7 @@ impl Work {
                 limit: scan.limit.min(pairs_max),
                 ..scan.clone()
             }),
+            Work::Txn(step) => Work::Txn(step.page(range)),
             Work::Get { .. }
             | Work::BatchGet { .. }
             | Work::KeyTtl { .. }
@@ -213,8 +214,7 @@ impl Work {
             | Work::Delete { .. }
             | Work::BatchDelete { .. }
             | Work::DeleteRange { .. }
-            | Work::CompareAndSwap(_)
-            | Work::Txn(_) => self.clone(),
+            | Work::CompareAndSwap(_) => self.clone(),
         }
     }
 }
@@ -320,6 +320,8 @@ impl From<Work> for Body {
 
 #[cfg(test)]
 mod tests {
+    use types::txn::{LockScan, Timestamp, TxnQuery};
+
     use super::*;
 
     #[test]
@@ -330,5 +332,15 @@ mod tests {
             capacity += keys.capacity();
         }
         assert_eq!(capacity, 10_000);
+    }
+
+    #[test]
+    fn a_scan_for_locks_names_only_keys_of_their_region() {
+        let region = KeyRange { start_key: "b".into(), end_key: "c".into() };
+        let scan = |range: &KeyRange| {
+            let ranges = vec![range.clone()];
+            Work::from(TxnQuery::Locks(LockScan { max_ts: Timestamp(1), ranges, limit: 1 }))
+        };
+        assert_eq!(scan(&KeyRange::ALL).page(&region, 1), scan(&region));
     }
 }

@@ -121,6 +121,18 @@ impl TxnWork {
         Some(rest)
     }
 
+    /// Returns the step for a call to the region with these keys. TiKV refuses a scan that reaches beyond its region.
+    pub(in crate::core) fn page(&self, region: &KeyRange) -> TxnWork {
+        let mut page = self.clone();
+        if let TxnWork::Read(query) = &mut page
+            && let TxnQuery::Scan(TxnScan { ranges, .. }) | TxnQuery::Locks(LockScan { ranges, .. }) =
+                &mut **query
+        {
+            ranges.iter_mut().for_each(|range| *range = range.intersection(region));
+        }
+        page
+    }
+
     fn with(&self, change: impl FnOnce(Divided<'_>)) -> TxnWork {
         let mut other = self.clone();
         change(other.divided());
