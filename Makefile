@@ -167,7 +167,7 @@ console: needs-console compile ## the console's types, lint and pages
 deployments: needs-deployments compile ## the generated files with Kubernetes' API server and Compose, and grpcurl
 	scripts/tool.sh deploy $(PROCESSES) deployments::
 
-tikv: needs-tikv build        ## `sheaf bench` against TiKV
+tikv: needs-tikv build        ## `sheaf bench` and `sheaf key copy` against TiKV
 	SHEAF_BIN=$(SHEAF) $(PROCESSES) --test-threads 1 tikv::
 
 ext4: needs-ext4 build        ## a store fills real file systems of 500 MiB to 4 GiB
@@ -227,7 +227,7 @@ bench: bench-curve            ## Sheaf beside TiKV and etcd, if they are on the 
 bench-curve: build            ## the cost of a request over 1 to 100,000 regions; writes its table and picture for benchmarks.md
 	$(MEASURE) alone regions
 
-bench-large: build            ## the large tier: gigabytes, and 20 minutes of load for each system; two hours and 25 GB of disk
+bench-large: build            ## the large tier: gigabytes, and 20 minutes of steady load for each system; 25 GB of disk
 	$(MEASURE) large $(ARGS)
 
 bench-alone: build            ## faults, transactions, operations and backups; writes their tables of benchmarks.md

@@ -1,4 +1,5 @@
-//! The tables of `make bench-large`: gigabytes of data, three sizes of values, and a steady load. The systems take turns.
+//! The tables of `make bench-large`: gigabytes of data, three sizes of values, and a steady load, which TiKV and etcd
+//! get too if they are installed.
 
 use std::{collections::BTreeMap, fs, path::PathBuf};
 
@@ -16,7 +17,7 @@ const TABLE: &str = "large";
 /// The flags of all runs. An overloaded system may fail a few requests, which the table shows as a warning.
 const FLAGS: &str = "--preload --warmup 3s --errors-max 5%";
 
-/// The name, the verb and the flags of each load, and its length in multiples of `--seconds`. The last one is the steady load.
+/// The name, the verb and the flags of each load, and its length in multiples of `--seconds`.
 /// Small values fill level 0 slowly, and a run without several compactions says little of their bytes.
 const LOADS: [(&str, &str, &str, u64); 7] = [
     ("puts of 1 KiB, 0.3 GB", "put", "--keys 300k --value-size 1024 --concurrency 256", 1),
@@ -27,6 +28,9 @@ const LOADS: [(&str, &str, &str, u64); 7] = [
     ("puts of 64 KiB, 1 GB", "put", "--keys 16k --value-size 65536 --concurrency 16", 1),
     ("steady puts of 1 KiB, 3 GB", "put", "--keys 3M --value-size 1024 --concurrency 256", 1),
 ];
+
+/// The place of the steady load in [`LOADS`].
+const STEADY: usize = LOADS.len() - 1;
 
 /// The keys and values of the steady load.
 const STEADY_BYTES: f64 = 3e6 * 1_040.0;
@@ -71,8 +75,7 @@ pub(crate) async fn measure(options: &Options) -> Result<()> {
     fs::create_dir_all(&options.reports)?;
     let (systems, mut reports, mut steady) = (systems::installed().await?, Reports::new(), Vec::new());
     for (place, (name, verb, flags, _)) in LOADS.into_iter().enumerate() {
-        for at in systems.iter().copied().filter(|at| !flags.contains("--regions") || SYSTEMS[*at] != "etcd")
-        {
+        for at in systems.iter().copied().filter(|at| *at == 0 || place == STEADY) {
             let path = options.reports.join(format!("{place}-{}.json", SYSTEMS[at]));
             let line =
                 format!("{verb} --spawn 3 {flags} {FLAGS} --duration {}s", options.seconds_of(place, at));
@@ -86,13 +89,14 @@ pub(crate) async fn measure(options: &Options) -> Result<()> {
             };
             println!("{name}, {}: {:.0}/s", SYSTEMS[at], rate(&report, verb));
             reports.insert((place, at), report);
-            steady.extend((place == LOADS.len() - 1).then(|| path.display().to_string()));
+            steady.extend((place == STEADY).then(|| path.display().to_string()));
         }
     }
     let plots = options.reports.join("steady.html").display().to_string();
     let words = ["bench", "report", "--html", &plots].into_iter().chain(steady.iter().map(String::as_str));
     Cluster::run_well(&words.collect::<Vec<_>>())?;
-    let firsts: Vec<_> = reports.range(..(1, 0)).map(|((_, at), report)| (SYSTEMS[*at], report)).collect();
+    let firsts: Vec<_> =
+        reports.range((STEADY, 0)..).map(|((_, at), report)| (SYSTEMS[*at], report)).collect();
     let origin = systems::origin(systems::own_command(), 1, &firsts);
     for (name, table) in [
         (TABLE, loads_table(options, &reports)),
@@ -109,7 +113,7 @@ pub(crate) async fn measure(options: &Options) -> Result<()> {
 impl Options {
     fn seconds_of(&self, place: usize, at: usize) -> u64 {
         let other = self.other_steady_seconds.filter(|_| at > 0);
-        if place == LOADS.len() - 1 {
+        if place == STEADY {
             return other.unwrap_or(self.steady_seconds);
         }
         self.seconds * LOADS[place].3
@@ -153,7 +157,7 @@ fn steady_table(reports: &Reports) -> Table {
         let sum = |name| seconds.iter().map(|second| number(second, name)).sum::<f64>();
         sum("/done_count") / sum("/length_seconds")
     };
-    for ((_, at), report) in reports.range((LOADS.len() - 1, 0)..) {
+    for ((_, at), report) in reports.range((STEADY, 0)..) {
         let series: Vec<_> = items(&report["series"]).iter().filter(|it| it["is_warmup"] == false).collect();
         let (mut tens, quarter) = (Vec::from_iter(series.windows(10).map(rate)), series.len() / 4);
         tens.sort_by(f64::total_cmp);
