@@ -227,7 +227,7 @@ bench: bench-curve            ## Sheaf beside TiKV and etcd, if they are on the 
 bench-curve: build            ## the cost of a request over 1 to 100,000 regions; writes its table and picture for benchmarks.md
 	$(MEASURE) alone regions
 
-bench-large: build            ## the large tier: gigabytes, and 20 minutes of steady load for each system; 25 GB of disk
+bench-large: build            ## the large tier: gigabytes, and 20 minutes of steady load for each system; 25 GB of disk, or over 40 with TiKV
 	$(MEASURE) large $(ARGS)
 
 bench-alone: build            ## faults, transactions, operations and backups; writes their tables of benchmarks.md
