@@ -105,22 +105,27 @@ impl<'a> Meter<'a> {
                 .or_default()
                 .add(sample.ok().map(Option::unwrap_or_default));
         }
-        let sizes = self.scraped.values().filter_map(|track| track.latest(DISK_BYTES));
+        let sizes = self.best_tracks().values().filter_map(|track| track.latest(DISK_BYTES));
         self.peak_disk_bytes = sizes.chain(self.peak_disk_bytes).reduce(f64::max);
         let pending = self.scraped.values().filter_map(|track| track.latest(PENDING_COMPACTION_BYTES));
         self.pending_compactions
             .extend(pending.reduce(|one, other| one + other).map(|sum| (at.as_secs_f64(), sum)));
     }
 
+    /// Returns the kernel's figures if there are any, and else the stores' own.
+    fn best_tracks(&self) -> &BTreeMap<String, Track> {
+        if self.observed.is_empty() { &self.scraped } else { &self.observed }
+    }
+
     /// Returns the counters, and the costs of `request_count` requests that have written `user_bytes`.
     pub(crate) fn finish(self, request_count: u64, user_bytes: u64) -> (Servers, Costs) {
-        let Meter { scraped, observed, pending_compactions, peak_disk_bytes, threads, is_refused, .. } = self;
+        let Meter { scraped, observed, threads, .. } = &self;
         let mut thread_micros_per_op = BTreeMap::new();
         for ((_, name), [first, last]) in
-            threads.into_iter().filter(|(_, [first, last])| last > first && request_count > 0)
+            threads.iter().filter(|(_, [first, last])| last > first && request_count > 0)
         {
-            let busiest: &mut f64 = thread_micros_per_op.entry(name).or_default();
-            *busiest = busiest.max((last - first).as_secs_f64() * 1e6 / float(request_count));
+            let busiest: &mut f64 = thread_micros_per_op.entry(name.clone()).or_default();
+            *busiest = busiest.max((*last - *first).as_secs_f64() * 1e6 / float(request_count));
         }
         let counters = |(address, track): (&String, &Track)| {
             let keys = REPORTED
@@ -149,7 +154,7 @@ impl<'a> Meter<'a> {
             };
             (address.clone(), resources)
         };
-        let stores = if observed.is_empty() { &scraped } else { &observed }.iter().map(resources).collect();
+        let stores = self.best_tracks().iter().map(resources).collect();
         let absent = scraped.iter().filter(|(_, track)| track.was_absent);
         let absent_stores = absent.map(|(address, _)| address.clone()).collect();
         let messages = servers.total.get("messages_sent").filter(|_| request_count > 0);
@@ -159,10 +164,10 @@ impl<'a> Meter<'a> {
             Costs {
                 messages_per_op,
                 thread_micros_per_op,
-                pending_compactions,
-                peak_disk_bytes,
+                pending_compactions: self.pending_compactions,
+                peak_disk_bytes: self.peak_disk_bytes,
                 absent_stores,
-                is_refused,
+                is_refused: self.is_refused,
                 ..Costs::new(stores, request_count, user_bytes)
             },
         )

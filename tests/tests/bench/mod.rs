@@ -140,5 +140,7 @@ pub(crate) fn check_costs(report: &Value, pointers: &[&str]) -> Result<()> {
     for pointer in ["/cpu_micros_per_op", "/total/peak_memory_bytes"].iter().chain(pointers) {
         ensure!(costs.pointer(pointer).and_then(Value::as_f64) > Some(0.0), "{pointer} in {costs:#}");
     }
+    let mut stores = costs["stores"].as_object().into_iter().flat_map(|stores| stores.values());
+    ensure!(stores.all(|it| it["disk_bytes"].as_f64() <= costs["peak_disk_bytes"].as_f64()), "{costs:#}");
     Ok(())
 }
