@@ -66,6 +66,8 @@ async fn an_upload_has_a_checksum_and_the_headers_that_variables_ask_for() -> Re
             run("create", &url, &[("SHEAF_CLUSTER", &cluster.addresses()[0]), variable], 1).await?.error;
         ensure!(said.contains(expected), "{said}");
     }
+    let said = run("list", &url, &[("AWS_CHECKSUM_ALGORITHM", "CRC32")], 2).await?.error;
+    ensure!(said.contains("AWS_CHECKSUM_ALGORITHM") && said.contains("CRC32"), "{said}");
     let url = serve(|head| head.uri.path().contains("vault").then(|| (400, String::new()))).await?;
     run("list", &url, &[("AWS_VIRTUAL_HOSTED_STYLE_REQUEST", "true")], 0).await.map(drop)
 }

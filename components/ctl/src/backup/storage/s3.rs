@@ -116,9 +116,12 @@ impl Flags {
         // It fails only if the process has a provider already.
         #[expect(deprecated, reason = "it lacks a post-quantum key exchange: see decision 0035")]
         drop(rustls::crypto::ring::default_provider().install_default());
-        let store = builder
-            .build()
-            .map_err(|error| usage("could not set up the S3 client").because(&error).without(&secrets()))?;
+        let store = builder.build().map_err(|error| {
+            // The library's error has the value, but not its variable.
+            let names = Vec::from_iter(BUCKET_VARIABLES.into_iter().filter(|name| variable(name).is_some()));
+            let with = if names.is_empty() { String::new() } else { format!(" with {}", names.join(", ")) };
+            usage(&format!("could not set up the S3 client{with}")).because(&error).without(&secrets())
+        })?;
         signer.credentials.get_or_init(|| Arc::clone(store.credentials()));
         Ok(Box::new(PrefixStore::new(store, prefix)))
     }
