@@ -237,8 +237,9 @@ impl Versions {
         }
         let (count, supporting) = (self.stores.len(), self.stores.len() - self.old_ids().len());
         let way_back = match self.can_roll_back() {
-            true => "You can roll back.",
-            false => "Finalizing has begun, so you cannot roll back.",
+            // A store that has migrated an older directory cannot return to its former binary.
+            true => format!("You can roll back to a binary that supports version {active}."),
+            false => "Finalizing has begun, so you cannot roll back.".to_owned(),
         };
         format!(
             "Cluster version {active}. {supporting} of {count} stores support version {newest}. {way_back}"

@@ -47,7 +47,7 @@ async fn finalize_with_kills(cluster: &mut Cluster) -> Result<()> {
     cluster.whole(3).await?;
     status_says(
         cluster,
-        &[&format!("Cluster version {old}. 3 of 3 stores support version {LATEST}. You can roll back.")],
+        &[&format!("Cluster version {old}. 3 of 3 stores support version {LATEST}. You can roll back to a binary that supports version {old}.")],
     )
     .await?;
     cluster.sheaf("upgrade finalize --dry-run", 0).await?;
