@@ -31,6 +31,8 @@ enum Aftermath {
 /// Cuts the power under load, and returns the result. Any other result is an error.
 async fn lose_power_under_load(fsync: Option<Fsync>) -> Result<Aftermath> {
     let mut cluster = start().await?;
+    // If a lying disk lost a split, the client would wait for the routes that it knows.
+    cluster.set_balancing(false).await?;
     let load = Load::start(cluster.client().await?, CLIENTS, KEYS);
     load.run_for(500).await?;
     if let Some(fsync) = fsync {
@@ -57,9 +59,13 @@ async fn lose_power_under_load(fsync: Option<Fsync>) -> Result<Aftermath> {
     .await?;
     if let Some(at) = refused {
         let log = cluster.log(at);
-        // The store's own files may show the loss, or another store remembers its writes.
-        let causes =
-            ["writes that this store acknowledged may be lost", "knows of later writes of this store"];
+        // The store's own files may show the loss, or another store remembers its writes. If a slow run has flushed the log,
+        // nothing is left of it: the old files are deleted, and the new ones were never durable.
+        let causes = [
+            "writes that this store acknowledged may be lost",
+            "knows of later writes of this store",
+            "belongs to no store",
+        ];
         ensure!(causes.iter().any(|cause| log.contains(cause)), "store {at} ended: {log}");
         return Ok(Aftermath::Refused);
     }
