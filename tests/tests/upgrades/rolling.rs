@@ -45,7 +45,7 @@ async fn a_cluster_is_upgraded_rolled_back_upgraded_and_finalized_under_load() -
     let bench = Bench::begin_verified(&cluster).await?;
     status_says(
         &cluster,
-        &[&format!("0 of 3 stores support version {LATEST}. You can roll back"), "Restart store 1"],
+        &[&format!("0 of 3 stores support version {LATEST}. You can roll back to a binary that supports version {OLD}."), "Restart store 1"],
     )
     .await?;
     for (round, binary) in [binary()?, old()?, binary()?].into_iter().enumerate() {
@@ -157,7 +157,7 @@ async fn initial_stores_of_which_one_is_old_begin_at_its_version() -> Result<()>
     let cluster = Cluster::start(Options { binaries, addresses, ..Options::default() }).await?;
     status_says(
         &cluster,
-        &[&format!("Cluster version {OLD}. 2 of 3 stores support version {LATEST}. You can roll back")],
+        &[&format!("Cluster version {OLD}. 2 of 3 stores support version {LATEST}. You can roll back to a binary that supports version {OLD}.")],
     )
     .await?;
     ensure!((0..3).all(|at| format_of(&cluster, at).is_ok_and(|format| format == OLD)));
