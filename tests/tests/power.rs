@@ -31,11 +31,11 @@ enum Aftermath {
 /// Cuts the power under load, and returns the result. Any other result is an error.
 async fn lose_power_under_load(fsync: Option<Fsync>) -> Result<Aftermath> {
     let mut cluster = start().await?;
-    // If a lying disk lost a split, the client would wait for the routes that it knows.
-    cluster.set_balancing(false).await?;
     let load = Load::start(cluster.client().await?, CLIENTS, KEYS);
     load.run_for(500).await?;
     if let Some(fsync) = fsync {
+        // If a lying disk lost a split, the client would wait for the routes that it knows.
+        cluster.set_balancing(false).await?;
         for at in 0..3 {
             cluster.set_fsync(at, fsync).await?;
         }
