@@ -53,6 +53,10 @@ impl Cluster {
             let operation_id = self.reported.stopped_change(self.now, region_id)?;
             return Some((store_id, RegionGoal::stop(region, operation_id)));
         };
+        if self.is_held_by_corruption(operation, region) {
+            let is_merge = operation.goal.absorbs().is_some();
+            return (!is_merge).then(|| (store_id, RegionGoal::stop(region, operation.id)));
+        }
         let is_possible = operation.region_id == region_id
             && !operation.is_done(region, self.reported.seen(region))
             && !operation.is_overtaken(region)

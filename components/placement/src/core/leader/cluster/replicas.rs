@@ -71,6 +71,14 @@ impl Cluster {
             .to_compare_before(operation.goal.peers())
     }
 
+    /// Returns whether an operation must pause, because it could take the last correct replica beside corrupt ones. The region's
+    /// leader would go on: it knows only of quarantines, and those wait for a proof by the other replicas.
+    pub(crate) fn is_held_by_corruption(&self, operation: &Operation, region: &Region) -> bool {
+        let mut region_ids = operation.goal.absorbs().map(|(id, _)| id).into_iter().chain([region.id]);
+        region_ids.any(|id| self.reported.corruption.ids_in(id).next().is_some())
+            && self.check_goal(region, &operation.goal, operation.why.is_empty()).is_err()
+    }
+
     /// Ends an operation for which the region's leader would wait in vain, so that the scheduler can choose other replicas.
     pub(crate) fn objected(
         &self,
