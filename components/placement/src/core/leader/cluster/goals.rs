@@ -88,6 +88,9 @@ impl Cluster {
             Some(region) if !has_live_majority(region, is_live) => {
                 "most of the region's voters are on stores that have not reported for a while".to_owned()
             }
+            Some(region) if self.is_held_by_corruption(operation, region) => {
+                "it has paused, because a replica is corrupt".to_owned()
+            }
             Some(region) => match operation.find_silent_store(region, is_live) {
                 Some(id) => format!("store {id} has not reported for a while"),
                 None => match operation.goal.leader().filter(|id| self.reported.is_suspected(*id)) {

@@ -149,10 +149,11 @@ impl Cluster {
         let is_led = self.reported.leader_store(region).is_some_and(|leader| leader != id && is_live(leader));
         let links = self.reported.link_reports.links();
         let is_connected = || links.has_quorum(&region.peers, |it| it.store_id != id && is_live(it.store_id));
+        let is_sound = |other| is_live(other) && !self.reported.corruption.stores_of(region).contains(&other);
         region.find_peer_on(id).is_some()
             && (!is_led
                 || !is_connected()
-                || is_needed(region, id, self.voter_count_without(region, id), is_live))
+                || is_needed(region, id, self.voter_count_without(region, id), is_sound))
     }
 
     /// Returns the number of voters that a region should have in a cluster without this store.

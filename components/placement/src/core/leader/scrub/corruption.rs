@@ -34,7 +34,12 @@ impl Scrubber<'_> {
                 self.timers.schedule_soon(self.cluster.now);
             }
         }
+        let is_news =
+            |it: &&CorruptPeer| !self.cluster.reported.corruption.contains(it.region_id, it.peer_id);
+        let struck: Vec<_> = corrupt.iter().filter(is_news).map(|it| it.region_id).collect();
         self.cluster.reported.corruption.set(from, corrupt);
+        // Their leaders may be about to drop the last correct replica.
+        self.cluster.push_goals(&struck, self.outbox);
         let ids = self.cluster.reported.corruption.peers().map(|it| it.peer_id);
         self.scrubs.spare = ids.filter(|id| self.scrubs.spare.contains(id)).collect();
     }

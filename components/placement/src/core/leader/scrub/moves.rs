@@ -192,7 +192,8 @@ impl Scrubber<'_> {
     ) {
         let region_id = run.region.id;
         let Some(operation) = self.cluster.operations.find_by_region(region_id) else { return };
-        if self.cluster.awaited_comparison(operation).is_none() {
+        let is_refuted = !are_equal && self.cluster.reported.cleared_moves.contains(&operation.id);
+        if !is_refuted && self.cluster.awaited_comparison(operation).is_none() {
             return;
         }
         let reason = if !are_equal {
