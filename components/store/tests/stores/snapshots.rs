@@ -114,6 +114,24 @@ fn one_snapshot_suffices_however_many_entries_follow_it() {
 }
 
 #[test]
+fn the_transfer_of_an_earlier_term_does_not_make_a_later_one_fail() {
+    let mut cluster = Cluster::three_voters();
+    cluster.cut(THIRD);
+    put_many(&mut cluster, FIRST);
+    cluster.lose(|_, _, message| matches!(message, StoreMessage::Snapshot(SnapshotMessage::Chunk(_))));
+    cluster.heal(THIRD);
+    cluster.advance(Duration::from_secs(5));
+    assert_eq!(cluster.admin(FIRST, led_on(SECOND)), Ok(()));
+    cluster.advance(Duration::from_millis(500));
+    cluster.sent.clear();
+    assert_eq!(cluster.admin(SECOND, led_on(FIRST)), Ok(()));
+    cluster.advance(Duration::from_secs(8));
+    cluster.lose_nothing();
+    cluster.advance(Duration::from_secs(5));
+    assert_eq!((header_count(&cluster), cluster.commit_index(THIRD)), (1, cluster.commit_index(FIRST)));
+}
+
+#[test]
 fn a_slow_transfer_ends_its_engine_snapshot_if_the_disk_has_room() {
     for has_room in [true, false] {
         let mut cluster = Cluster::with_stores(3);

@@ -140,6 +140,9 @@ impl SnapshotWorker {
     }
 
     fn start(&mut self, now: Instant, wanted: Wanted) {
+        // The receiver drops an older transfer. Raft would take the report of that for a failure of this one, and begin a third.
+        let is_older = |it: &SnapshotHeader| (it.region.id, it.to.id) == (wanted.region_id, wanted.to.id);
+        self.sending.retain(|_, it| it.header.is_load() || !is_older(&it.header));
         let snapshot = self.parts.kv.bulk_snapshot();
         self.next_id += 1;
         let header = read_header(self.next_id, &wanted, &*snapshot)
