@@ -231,7 +231,7 @@ impl Progress {
                 if is_quiet
                     && (self.state == ProgressState::Replicate
                         || self.is_resting()
-                        || self.is_backing_off()) =>
+                        || self.gets_no_entries()) =>
             {
                 let wait = (interval * ANSWER_WAIT_HEARTBEATS).min(behaviour.election_timeout / 2);
                 (self.heard_at + wait).max(self.heartbeat_at + interval)
@@ -287,10 +287,14 @@ impl Progress {
 
     /// Returns whether the peer can get no entries, knows the commit of those that it has, and has answered the last message.
     pub(crate) fn is_idle_in_hold(&self, commit: Index) -> bool {
-        (self.is_backing_off() || (self.is_held && self.is_waiting()))
+        self.gets_no_entries()
             && self.commit_sent >= commit.min(self.match_index)
             && self.echo.sent_at >= self.sent_at
             && !self.wants_heartbeat
+    }
+
+    fn gets_no_entries(&self) -> bool {
+        self.is_backing_off() || (self.is_held && self.is_waiting())
     }
 
     fn is_backing_off(&self) -> bool {
