@@ -78,7 +78,8 @@ impl Majorities {
     /// Returns whether the store of a replica with a region's keys can acknowledge that region's entries.
     fn lets_acknowledge(&self, world: &World, replica: &Replica, region: &Region) -> bool {
         // Neither a replica in quarantine nor a voter in a dispute takes a snapshot.
-        if replica.needs_snapshot && (replica.is_quarantined || world.has_had_wrong_value) {
+        let is_withheld = replica.is_quarantined || world.has_had_wrong_value;
+        if replica.needs_snapshot && (is_withheld || world.delays_snapshots()) {
             false
         } else if region.find_peer(replica.peer_id).is_some() {
             true

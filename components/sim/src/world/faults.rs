@@ -137,6 +137,11 @@ impl World {
             .all(|(from, to)| !self.network.is_cut(from, to) && !self.network.flaws.has(from, to))
     }
 
+    /// Returns whether a snapshot may take any time: each gap among its chunks costs a second, and it may have hundreds.
+    pub(crate) fn delays_snapshots(&self) -> bool {
+        self.network.leaves_gaps()
+    }
+
     #[must_use]
     pub fn is_calm(&self) -> bool {
         self.is_calm

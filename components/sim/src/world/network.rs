@@ -130,6 +130,12 @@ impl Network {
         self.flaws = Flaws::default();
     }
 
+    /// Returns whether a batch may be missing when the next one of its lane arrives.
+    #[must_use]
+    pub fn leaves_gaps(&self) -> bool {
+        !self.is_calm && self.rates.loss_permille + self.rates.overtake_permille > 0
+    }
+
     /// Cuts one direction of a link.
     pub fn cut(&mut self, from: Site, to: Site) {
         self.cuts.insert((from, to));
