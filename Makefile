@@ -133,7 +133,8 @@ mixed:                        ## our Raft core and another implementation in one
 
 PROCESSES := cargo test $(ALL) --test processes --
 # These tests load every core, or ask a store what limits it.
-HEAVY     := overload:: bench::bottlenecks:: commands::answers:: regions::sessions:: networks::slow_move::
+HEAVY     := overload:: bench::bottlenecks:: commands::answers:: regions::sessions:: networks::slow_move:: \
+             disks::slow::snapshots_wait_for_compactions sizing::a_store_stays_within_its_container
 # These need other programs, and have targets of their own.
 APART     := clients:: upgrades::rolling:: disks::full:: tikv:: backups::s3:: console:: deployments::
 
