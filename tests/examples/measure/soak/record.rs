@@ -54,10 +54,14 @@ pub(super) fn check(points: &[Point], peak: Usage, memory_bytes_max: f64, data_b
         disk_bytes <= DISK_FACTOR_MAX * data_bytes + DISK_SPARE_BYTES,
         "a disk has held {disk_bytes} bytes"
     );
-    let loaded = points.iter().filter(|it| it.per_second.is_some()).filter_map(|it| it.stores[0]);
-    let (memory, files): (Vec<_>, Vec<_>) = loaded.map(|it| (it.memory_bytes, it.open_files)).unzip();
-    check_growth("the memory", &memory, 0.0)?;
-    check_growth("the number of open files", &files, FILES_SWING)
+    let samples = |is_loaded: bool| -> (Vec<_>, Vec<_>) {
+        let usages = points.iter().filter(|it| it.per_second.is_some() == is_loaded);
+        usages.filter_map(|it| it.stores[0]).map(|it| (it.memory_bytes, it.open_files)).unzip()
+    };
+    let ((memory, files), (_, idle_files)) = (samples(true), samples(false));
+    // A queue that grows under load is empty afterwards, so the memory of the idle time proves nothing.
+    check_growth("the memory", &memory, &[], 0.0)?;
+    check_growth("the number of open files", &files, &idle_files, FILES_SWING)
 }
 
 pub(super) fn draw(points: &[Point], path: &Path) -> Result<()> {
