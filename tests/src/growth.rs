@@ -32,6 +32,14 @@ mod tests {
     }
 
     #[test]
+    fn a_slow_backup_is_no_leak() {
+        let mut files = files(0);
+        // RocksDB needs some minutes to collect the garbage.
+        files[56..59].copy_from_slice(&[550.0, 500.0, 400.0]);
+        check_growth("files", &files, &[], 32.0).unwrap();
+    }
+
+    #[test]
     fn files_that_are_collected_only_after_the_load_are_no_leak() {
         let mut files = files(0);
         files[56..].fill(550.0);
